@@ -26,7 +26,9 @@ Result<StateInfo> make_checkpoint(const Database& database, const std::string& p
     if (::chmod(path.c_str(), 0700) != 0)
       return Status(Code::kInternal, "state: checkpoint " + path + ": " + std::strerror(errno));
     KV_RETURN_IF_ERROR(sync_tree(path));
-    Result<StateInfo> found = Store::inspect(path);
+    const auto made = Database::open_for_reading(path, database.shared_tables());
+    if (!made.ok()) return made.status();
+    Result<StateInfo> found = read_state_info(**made);
     // The MANIFEST is copied from the disk, and RocksDB takes some damage in it for its end.
     if (found.ok() && found->applied_index < before->index) {
       return Status(Code::kDataLoss, "state: " + database.path() + " is damaged: its files end at index " +

@@ -6,6 +6,7 @@
 #include <linux/securebits.h>
 #include <signal.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <array>
@@ -117,15 +118,19 @@ TEST_F(RunAsTest, What_it_prints_is_shown) {
 }
 
 TEST_F(RunAsTest, A_scratch_directory_is_reached_only_by_its_descriptor_and_is_removed) {
-  auto scratch = *ScratchDirectory::make("", kStranger);
-  const std::filesystem::path real = std::filesystem::canonical(scratch->path());
+  std::string folder = testing::TempDir() + "/kvd-scratch-XXXXXX";
+  ASSERT_NE(::mkdtemp(folder.data()), nullptr);
+  ASSERT_EQ(::chmod(folder.c_str(), 0755), 0);
+  auto scratch = *ScratchDirectory::make(folder, kStranger);
+  const std::filesystem::path real = std::filesystem::directory_iterator(folder)->path() / "work";
+  ASSERT_TRUE(std::filesystem::equivalent(real, scratch->path()));
   const auto work = [&](const AskParent&) -> Result<std::string> {
     KV_RETURN_IF_ERROR(make_private_directory(scratch->path() + "/made/below"));
     return std::string(::access(real.c_str(), F_OK) == 0 ? "has a path" : "has no path");
   };
   EXPECT_EQ(*run_as(kStranger, {.writes = {scratch->path()}}, work), "has no path");
   scratch.reset();
-  EXPECT_FALSE(std::filesystem::exists(real.parent_path()));
+  EXPECT_EQ(::rmdir(folder.c_str()), 0) << "it is empty";
 }
 
 }  // namespace

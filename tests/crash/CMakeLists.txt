@@ -2,6 +2,7 @@
 if(TARGET kvd AND TARGET kvctl AND NOT KVD_SANITIZE)
   find_package(Python3 REQUIRED COMPONENTS Interpreter)
   add_library(crash_recorder MODULE recorder.cc)
+  target_include_directories(crash_recorder PRIVATE ${CMAKE_SOURCE_DIR}/tests)
   target_link_libraries(crash_recorder PRIVATE kvd_options ${CMAKE_DL_LIBS})
   set(run ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/crash_test.py
     $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> $<TARGET_FILE:crash_recorder>)

@@ -21,6 +21,8 @@
 #include <mutex>
 #include <string>
 
+#include "harness/real_path.h"
+
 namespace {
 
 // disk.py uses the same numbers.
@@ -79,12 +81,7 @@ std::string under_root(const std::string& path) {
   return path.substr(root().size());
 }
 
-std::string path_of(int fd) {
-  char link[64], path[4096];
-  std::snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-  const ssize_t n = readlink(link, path, sizeof path - 1);
-  return n > 0 ? std::string(path, static_cast<size_t>(n)) : std::string();
-}
+std::string path_of(int fd) { return kv::test::real_path_of(fd).data(); }
 
 // The absolute path: relative to the given directory, and without "//" and "/.".
 std::string absolute(int directory, const char* path) {

@@ -60,6 +60,7 @@ if(NOT KVD_SANITIZE)
   # Its links are threads of the test, which need their share of the cores.
   set_tests_properties(kvd_slow_links PROPERTIES TIMEOUT 1200 RUN_SERIAL ON)
   add_library(kvd_fault_shim MODULE fault_shim.cc)
+  target_include_directories(kvd_fault_shim PRIVATE ${CMAKE_SOURCE_DIR}/tests)
   target_link_libraries(kvd_fault_shim PRIVATE ${CMAKE_DL_LIBS})
   add_test(NAME kvd_io_error COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/io_error_test.py
            $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl> $<TARGET_FILE:kvd_fault_shim>)

@@ -30,6 +30,8 @@
 #include <fstream>
 #include <string>
 
+#include "harness/real_path.h"
+
 namespace {
 
 bool is_on(const char* kind) {
@@ -45,26 +47,19 @@ bool is_on(const char* kind) {
   return std::strcmp(word, kind) == 0;
 }
 
-// Empty if it is unknown.
-std::array<char, 4096> path_of(int fd) {
-  char link[64];
-  std::snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-  std::array<char, 4096> path{};
-  (void)!readlink(link, path.data(), path.size() - 1);
-  return path;
-}
+using kv::test::real_path_of;
 
 void note_sync(int fd) {
   const char* const notes = std::getenv("KVD_TEST_SYNCS");
   if (struct stat file{}; notes != nullptr && fstat(fd, &file) == 0 && S_ISREG(file.st_mode))
-    std::ofstream(notes, std::ios::app) << file.st_ino << ' ' << file.st_size << ' ' << path_of(fd).data() << '\n';
+    std::ofstream(notes, std::ios::app) << file.st_ino << ' ' << file.st_size << ' ' << real_path_of(fd).data() << '\n';
 }
 
 bool is_fault(int fd, const char* kind) {
   const int saved = errno;
   bool fault = false;
   if (is_on(kind)) {
-    const auto path = path_of(fd);
+    const auto path = real_path_of(fd);
     fault = (std::strstr(path.data(), "/state/") != nullptr && std::strcmp(kind, "slow") != 0) ||
             (std::strstr(path.data(), "/log/") != nullptr && std::strcmp(kind, "hang-state") != 0);
   }

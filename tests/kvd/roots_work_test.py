@@ -493,6 +493,37 @@ class LinksOfTheOwner(WithOwner):
             self.assertIn(f"{pipe} is a device, a pipe", kvctl("snapshot", "status", self.data).stderr)
             pipe.unlink()
 
+    def test_nor_one_among_the_files_of_other_commands(self):
+        until(self.member.start().serves)
+        device, template, trace = self.wal / "file.part", self.directory / "template", self.directory / "trace"
+        template.write_text("new")
+        for command in (("snapshot", "save", self.wal / "file"), ("export", "-o", self.wal / "file"), ("import", device),
+                        ("template", "--once", device), ("template", "--once", f"{template}:{device}")):
+            with self.subTest(command):
+                device.unlink(missing_ok=True)
+                os.mknod(device, stat.S_IFCHR | 0o666, os.stat("/dev/null").st_rdev)
+                subprocess.run(["strace", "-fyy", "-o", trace, "-e", "openat", KVCTL, f"--endpoints=127.0.0.1:{self.member.client}", *command],
+                               capture_output=True, timeout=120)
+                self.assertEqual([line for line in trace.read_text().splitlines() if "part<char" in line and "O_PATH" not in line], [])
+
+    def test_a_template_keeps_the_acl_of_its_file_and_takes_none_from_the_folder(self):
+        until(self.member.start().serves)
+        entries = (1, 6, -1), (2, 4, NOBODY), (4, 0, -1), (16, 4, -1), (32, 0, -1)  # setfacl -m u:nobody:r
+        name, acl = "system.posix_acl_access", struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+        template, own, plain = (self.directory / file for file in ("template", "own", "plain"))
+        for file in template, own, plain:
+            file.write_text(file.name)
+        try:
+            os.setxattr(own, name, acl)
+        except OSError:
+            self.skipTest("this file system has no ACLs")
+        render = f"--endpoints=127.0.0.1:{self.member.client}", "template", "--once"
+        kvctl(*render, f"{template}:{own}").check_returncode()
+        self.assertEqual((own.read_text(), os.getxattr(own, name)), ("template", acl))
+        os.setxattr(self.directory, "system.posix_acl_default", acl)
+        kvctl(*render, f"{template}:{plain}").check_returncode()
+        self.assertNotIn(name, os.listxattr(plain))
+
     def test_a_filter_that_kills_at_unknown_system_calls_stops_no_command(self):
         def kill_at_new_calls():
             load_number, if_at_least, give = 0x20, 0x35, 0x06
@@ -562,13 +593,37 @@ class ContainerWithRootsId(WithOwner):
                     shutil.rmtree(self.data / part)
                 self.assertIn("LOCK: Permission denied", self.done.stderr)
 
-    @unittest.skipUnless(HAS_LANDLOCK, "needs Landlock")
     def test_a_backup_into_its_volume_follows_no_link_in_the_temporary_directory(self):
         self.restore()
         with self.paused("snapshot", "save", f"--data-dir={self.data}", self.data / "cold.db"):
             [work] = self.data.glob("kvd-*/work")
             (work / "state").symlink_to(self.elsewhere)
         self.expect_no_harm(self.done, code=5)
+
+    def test_nor_one_in_its_checkpoint(self):
+        self.restore()
+        shutil.rmtree(self.data / "log")
+        (self.data / "log").symlink_to(self.elsewhere)
+        trace, cold = self.directory / "trace", self.data / "cold.db"
+        trace.touch()
+        # Only the checkpoint gets a chmod().
+        with subprocess.Popen(["strace", "-Df", "-o", trace, "-e", "chmod", "-e", "inject=chmod:signal=STOP", KVCTL, "snapshot", "save",
+                               f"--data-dir={self.data}", "--without-log", cold], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as save:
+            self.addCleanup(save.kill)
+            stopped = until(lambda: re.search(r"(\d+) +--- stopped by SIGSTOP", trace.read_text()))
+            [checkpoint] = self.data.glob("kvd-*/work/checkpoint")
+            (checkpoint / "STOLEN").symlink_to(self.elsewhere / "log/secret")
+            os.kill(int(stopped[1]), signal.SIGCONT)
+        self.assertEqual((save.returncode, cold.exists()), (5, False))
+
+    def test_root_does_not_go_on_without_its_mount_when_the_container_has_used_up_their_limit(self):
+        self.restore()
+        limited = "unshare", "-Urm", "sh", "-c", 'echo 0 > /proc/sys/user/max_mnt_namespaces && exec "$@"', "-"
+        if subprocess.run([*limited, "true"], capture_output=True).returncode != 0:
+            self.skipTest("a user namespace is not allowed here")
+        for command in ("defrag", f"--data-dir={self.data}"), ("snapshot", "restore", self.backup, f"--data-dir={self.directory}/new"):
+            done = subprocess.run([*limited, KVCTL, *command], capture_output=True, text=True, timeout=120)
+            self.assertIn("user.max_mnt_namespaces is reached", done.stderr)
 
     def test_a_restore_follows_no_late_link(self):
         trace = self.directory / "trace"

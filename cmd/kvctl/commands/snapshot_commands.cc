@@ -127,7 +127,7 @@ Status encode_cold(server::ColdState& cold, const AskParent& write) {
   const std::string checkpoint = cold.workplace() + "/checkpoint";
   const auto info = server::checkpoint_for_backup(cold.state(), checkpoint, cold.cluster_id(), cold.member_id());
   if (!info.ok()) return info.status();
-  auto encoder = server::encode_backup(checkpoint, *info);
+  auto encoder = server::encode_backup(checkpoint, *info, cold.tables());
   if (!encoder.ok()) return encoder.status();
   for (std::string bytes;;) {
     KV_RETURN_IF_ERROR((*encoder)->read(kStepBytes, &bytes));

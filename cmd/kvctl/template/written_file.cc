@@ -2,8 +2,10 @@
 
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
+#include <linux/limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -80,16 +82,29 @@ mode_t mode_of_new_file() {
   return 0644 & ~mask;
 }
 
-// `name` is for errors.
-Result<std::optional<std::string>> read_text(const std::string& path, int flags, const std::string& name) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | flags);
+// With an ACL, the group's bits of the mode are only its mask. So a file that loses it is open to its group.
+bool copy_acl(const std::string& from, int to) {
+  constexpr const char* kAcl = "system.posix_acl_access";
+  std::string acl(XATTR_SIZE_MAX, '\0');
+  const ssize_t size = ::lgetxattr(from.c_str(), kAcl, acl.data(), acl.size());
+  if (size >= 0) return ::fsetxattr(to, kAcl, acl.data(), static_cast<size_t>(size), 0) == 0;
+  (void)::fremovexattr(to, kAcl);  // the folder's default
+  return true;
+}
+
+// Takes the result of open(2). `name` is for errors.
+Result<std::optional<std::string>> read_text(int fd, const std::string& name) {
+  const auto failed = [&name] {
+    if (errno == ENXIO) return Status(Code::kInternal, name + " is a device, a pipe or a socket");
+    return errno == EISDIR ? Status(Code::kInternal, name + " is a directory") : file_error(name);
+  };
   if (fd < 0 && errno == ENOENT) return std::optional<std::string>();
-  if (fd < 0) return file_error(name);
+  if (fd < 0) return failed();
   const absl::Cleanup close_file = [fd] { ::close(fd); };
   std::string text;
   for (std::array<char, 16 << 10> buffer;;) {
     const ssize_t size = TEMP_FAILURE_RETRY(::read(fd, buffer.data(), buffer.size()));
-    if (size < 0) return errno == EISDIR ? Status(Code::kInternal, name + " is a directory") : file_error(name);
+    if (size < 0) return failed();
     if (size == 0) return std::optional(std::move(text));
     text.append(buffer.data(), static_cast<size_t>(size));
   }
@@ -101,7 +116,7 @@ Result<std::optional<std::string>> read_template(const std::string& path) {
   const auto file = PinnedPath::open(path);
   if (file.status().code() == Code::kNotFound) return std::optional<std::string>();
   if (!file.ok()) return file.status();
-  return read_text((*file)->path(), 0, path);
+  return read_text(::open((*file)->path().c_str(), O_RDONLY | O_CLOEXEC), path);
 }
 
 WrittenFile::~WrittenFile() {
@@ -140,7 +155,7 @@ Result<std::optional<std::string>> WrittenFile::read_old() {
   const Status pinned = pin();
   if (pinned.code() == Code::kNotFound) return std::optional<std::string>();
   KV_RETURN_IF_ERROR(pinned);
-  return read_text(pinned_path_, O_NOFOLLOW | O_NONBLOCK, path_);
+  return read_text(open_regular_file(pinned_path_), path_);
 }
 
 Status WrittenFile::write(std::string_view text) {
@@ -166,6 +181,7 @@ Status WrittenFile::write(std::string_view text) {
   }
   // Any other user can keep only a group that it belongs to.
   if (replaces && ::geteuid() != 0) std::ignore = ::fchown(fd, ::geteuid(), old.st_gid);
+  if (status.ok() && replaces && !copy_acl(pinned_path_, fd)) status = file_error(temporary());
   // Without the set-user-ID bit: the old file may be a hard link to a program of root.
   if (status.ok() && ::fchmod(fd, replaces ? old.st_mode & 0777 : mode_of_new_file()) != 0)
     status = file_error(temporary());

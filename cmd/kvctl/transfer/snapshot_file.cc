@@ -40,7 +40,7 @@ Status PartFile::open() {
   const std::string part = pinned_part();
   const Status taken(Code::kFailedPrecondition, "another process is writing " + path_ + ".part");
   // A file that is there already is never written to: another user may own it, or have it open.
-  const int old = ::open(part.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW);
+  const int old = open_regular_file(part);
   const auto lock = [](int fd) {
     return ::flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
   };  // or has no locks

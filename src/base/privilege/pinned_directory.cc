@@ -92,6 +92,13 @@ bool works_in_strangers_directory() {
   return found;
 }
 
+bool is_stray_device(int fd) {
+  struct stat found {};
+  if (::fstat(fd, &found) != 0 || (!S_ISCHR(found.st_mode) && !S_ISBLK(found.st_mode))) return false;
+  std::error_code without_proc;
+  return !fs::read_symlink(descriptor_path(fd), without_proc).native().starts_with("/dev/") && !without_proc;
+}
+
 // Such as `latest.db -> 17.db`. A user who moves that link reaches no more than by renaming what is beside it.
 bool names_neighbour(const fs::path& target) {
   return leads_downwards(target) && !(target / "").parent_path().has_parent_path();
@@ -177,6 +184,19 @@ bool stat_with_real_owner(int fd, struct stat* found) {
   return true;
 }
 
+int open_regular_file(const std::string& path) {
+  const int named = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  if (named < 0) return -1;
+  const absl::Cleanup close_named = [named] { ::close(named); };
+  if (struct stat found{}; ::fstat(named, &found) != 0 || !S_ISREG(found.st_mode)) {
+    errno = S_ISLNK(found.st_mode) ? ELOOP : S_ISDIR(found.st_mode) ? EISDIR : ENXIO;
+    return -1;
+  }
+  constexpr int kFlags = O_RDONLY | O_NONBLOCK | O_CLOEXEC;
+  const int fd = ::open(descriptor_path(named).c_str(), kFlags);
+  return fd >= 0 || ::access("/proc/self/fd", F_OK) == 0 ? fd : ::open(path.c_str(), kFlags | O_NOFOLLOW);
+}
+
 bool leads_downwards(const fs::path& target) {
   return target.is_relative() && std::find(target.begin(), target.end(), "..") == target.end();
 }
@@ -204,6 +224,7 @@ Result<std::unique_ptr<PinnedPath>> PinnedPath::open(const std::string& path) {
   const auto found = open_named(path);
   if (!found.ok()) return found.status();
   KV_RETURN_IF_ERROR(file->pin(*found));
+  if (is_stray_device(*found)) return Status(Code::kFailedPrecondition, path + " is a device");
   return file;
 }
 
@@ -275,11 +296,14 @@ std::optional<Owner> PinnedPath::other_owner() const {
   return found.st_uid == 0 ? std::nullopt : std::optional(Owner{found.st_uid, found.st_gid});
 }
 
-void PinnedDirectory::seal(Links links) const {
-  const int sealed = fd_ < 0 ? -1 : open_sealed(fd_, links);
-  if (sealed < 0) return;
-  ::dup3(sealed, fd_, O_CLOEXEC);
-  ::close(sealed);
+Status PinnedDirectory::seal() const {
+  if (fd_ < 0) return {};
+  const auto sealed = open_sealed(fd_);
+  if (sealed.status().code() == Code::kUnimplemented) return {};
+  if (!sealed.ok())
+    return {sealed.status().code(), "root can't mount " + name_ + " to work there safely: " + sealed.status().text()};
+  const absl::Cleanup close_sealed = [&sealed] { ::close(*sealed); };
+  return ::dup3(*sealed, fd_, O_CLOEXEC) < 0 ? Status(Code::kInternal, name_ + ": " + std::strerror(errno)) : Status();
 }
 
 bool PinnedDirectory::is_shared() const { return fd_ >= 0 && !is_roots_alone(fd_, false); }

@@ -22,6 +22,10 @@ namespace kv {
 // mounted count as that user's. They count as an unknown user's if /proc does not list the mount.
 bool stat_with_real_owner(int fd, struct stat* found);
 
+// Opens a file for reading, in a directory where another user may have laid anything. Opening a pipe would wait, and
+// opening a device may start it. -1 sets errno: ELOOP for a link, EISDIR, and ENXIO for any other kind.
+int open_regular_file(const std::string& path);
+
 // Whether a link with this target stays below its directory: it is relative, and has no "..".
 bool leads_downwards(const std::filesystem::path& target);
 
@@ -39,6 +43,7 @@ class PinnedPath {
   // FailedPrecondition for a link that another user could have laid, unless all of these hold: that user owns the file,
   // the link is neither in a directory such as /tmp nor leads through /proc, and either it leads downwards or that user
   // has a path to the file. Root's own link to a name beside it is always followed.
+  // FailedPrecondition also for a device outside /dev, which a container may have made.
   static Result<std::unique_ptr<PinnedPath>> open(const std::string& path);
   virtual ~PinnedPath();
   PinnedPath(const PinnedPath&) = delete;
@@ -67,9 +72,10 @@ class PinnedDirectory : public PinnedPath {
   // One in `parent`. FailedPrecondition: it is a link, or no directory.
   static Result<std::unique_ptr<PinnedDirectory>> open(const std::string& parent, const std::string& name);
 
-  // Makes path() lead to the result of open_sealed(), if the system allows that. The kernel then judges each name below
-  // it when it is opened. That holds also against a container with root's user id, whose files pass for root's own.
-  void seal(Links links) const;
+  // Makes path() lead to the result of open_sealed(), unless that is Unimplemented. The kernel then judges each name
+  // below it when it is opened. That holds also against a container with root's user id, whose files pass for root's
+  // own.
+  Status seal() const;
 
   // For a directory that root has made to work in: sets mode 0700. FailedPrecondition if another user can write there.
   // Root never takes such a one over: its links would pass for root's own from then on.

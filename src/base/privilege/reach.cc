@@ -46,6 +46,12 @@ bool survives_call(long number) {
   return !*is_in_call;
 }
 
+Status mount_failed(int error) {
+  if (error == ENOSPC) return {Code::kResourceExhausted, "the limit user.max_mnt_namespaces is reached"};
+  const bool is_lasting = error == ENOSYS || error == EPERM || error == EACCES || error == EINVAL;
+  return {is_lasting ? Code::kUnimplemented : Code::kInternal, std::strerror(error)};
+}
+
 Status landlock_failed() { return {Code::kInternal, std::string("Landlock: ") + std::strerror(errno)}; }
 
 Status allow(int rules, const std::string& path, uint64_t rights) {
@@ -85,17 +91,17 @@ Status limit_to(const Reach& reach) {
   return ::syscall(SYS_landlock_restrict_self, rules, 0) == 0 ? Status() : landlock_failed();
 }
 
-int open_sealed(int directory, Links links) {
+Result<int> open_sealed(int directory) {
   static const bool may_mount = survives_call(SYS_open_tree) && survives_call(SYS_mount_setattr);
-  if (!may_mount) return -1;
+  if (!may_mount) return mount_failed(EPERM);
   constexpr unsigned kWholeTree = AT_EMPTY_PATH | AT_RECURSIVE;
   const int tree = ::open_tree(directory, "", kWholeTree | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
-  if (tree < 0) return -1;
-  mount_attr rules{};
-  rules.attr_set = MOUNT_ATTR_NODEV | (links == Links::kRefused ? MOUNT_ATTR_NOSYMFOLLOW : 0);
+  if (tree < 0) return mount_failed(errno);
+  mount_attr rules{.attr_set = MOUNT_ATTR_NODEV | MOUNT_ATTR_NOSYMFOLLOW};
   if (::mount_setattr(tree, "", kWholeTree, &rules, sizeof rules) == 0) return tree;
+  const Status failed = mount_failed(errno);
   ::close(tree);
-  return -1;
+  return failed;
 }
 
 }  // namespace kv

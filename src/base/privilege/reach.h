@@ -4,7 +4,6 @@
 // a container. From there, ".." would lead to the volumes of other containers with the same user id.
 #pragma once
 
-#include <cstdint>
 #include <string>
 #include <vector>
 
@@ -28,13 +27,12 @@ int landlock_version();
 // look at the names and attributes of other files. Does nothing without Landlock's version 2 (Linux 5.19).
 Status limit_to(const Reach& reach);
 
-enum class Links : uint8_t { kFollowed, kRefused };
-
 // Opens the directory anew, with O_PATH, on a mount that is attached nowhere. Below that descriptor, opening a device
-// fails with EACCES, and following a refused link fails with ELOOP. ".." does not lead out. realpath(3) takes the
-// directory for "/", so it must not be used on such a path.
+// fails with EACCES, and following a link fails with ELOOP. ".." does not lead out. realpath(3) takes the directory for
+// "/", so it must not be used on such a path.
 //
-// -1 without CAP_SYS_ADMIN, or before Linux 5.14.
-int open_sealed(int directory, Links links);
+// Unimplemented if this process may never do that: without CAP_SYS_ADMIN, or before Linux 5.14. Another user may have
+// caused any other error.
+Result<int> open_sealed(int directory);
 
 }  // namespace kv

@@ -202,6 +202,7 @@ void show_printed(int printed) {
 
 Result<std::string> run_in_child(const Credentials& who, const Reach& reach, const OwnersWork& work,
                                  const AskParent& answer) {
+  (void)landlock_version();  // in the child, the owner could kill the process that asks, and so turn Landlock off
   const int printed = ::memfd_create("printed", MFD_CLOEXEC);
   if (printed < 0) return call_failed("memfd_create");
   const absl::Cleanup close_printed = [printed] { ::close(printed); };

@@ -53,8 +53,8 @@ Status ScratchDirectory::create(const std::string& folder) {
   pinned = PinnedDirectory::open(outer_->path(), "work");
   if (!pinned.ok()) return pinned.status();
   inner_ = *std::move(pinned);
-  inner_->seal(Links::kFollowed);
-  if (!owner_ || owner_->user == 0) return {};
+  KV_RETURN_IF_ERROR(inner_->seal());
+  if (!owner_) return {};
   // That fails on a file system without owners, whose modes then decide.
   if (::chmod(path().c_str(), 0700) == 0) (void)!::chown(path().c_str(), owner_->user, static_cast<gid_t>(-1));
   const auto check = [&](const AskParent&) {

@@ -14,7 +14,7 @@ namespace kv {
 class ScratchDirectory {
  public:
   // Makes it in `folder`, or in $TMPDIR if that is empty. With an owner, it is for the children of run_as(). That
-  // user's other processes have no path to it, unless they have root's id. Root opens no device in it.
+  // user's other processes have no path to it, unless they have root's id. It is sealed: see PinnedDirectory.
   static Result<std::unique_ptr<ScratchDirectory>> make(const std::string& folder, const std::optional<Owner>& owner);
   ~ScratchDirectory();  // removes it with all that is in it
   ScratchDirectory(const ScratchDirectory&) = delete;

@@ -49,11 +49,14 @@ Result<store::BackupInfo> checkpoint_for_backup(store::Store& state, const std::
 }
 
 Result<std::unique_ptr<store::BackupEncoder>> encode_backup(const std::string& checkpoint,
-                                                            const store::BackupInfo& info) {
+                                                            const store::BackupInfo& info,
+                                                            const std::string& shared_tables) {
   // Each table is checked right before it is copied, so the copy comes from the page cache.
-  return store::BackupEncoder::open(checkpoint, info, [](const std::string& path) {
+  const auto check = [](const std::string& path) {
     return store::is_table(path) ? store::verify_table(path) : Status();
-  });
+  };
+  const auto locate = [shared_tables](const std::string& path) { return store::locate_table(path, shared_tables); };
+  return store::BackupEncoder::open(checkpoint, info, check, locate);
 }
 
 Status verify_tables(const store::BackupFile& backup, const std::string& name) {

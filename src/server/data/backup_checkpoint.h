@@ -16,8 +16,10 @@ Result<store::BackupInfo> checkpoint_for_backup(store::Store& state, const std::
                                                 uint64_t member_id);
 
 // The bytes of that checkpoint's backup. Reading them fails with DataLoss at a table that is damaged.
+// `shared_tables`: as in the options of its state.
 Result<std::unique_ptr<store::BackupEncoder>> encode_backup(const std::string& checkpoint,
-                                                            const store::BackupInfo& info);
+                                                            const store::BackupInfo& info,
+                                                            const std::string& shared_tables = {});
 
 // DataLoss if a table was already damaged when the backup was made, which BackupFile::verify() can't see. Reads the
 // whole backup, and writes nothing. `name` is for errors.

@@ -68,10 +68,10 @@ Status failed(const std::string& path, const std::error_code& error) {
 
 // Tables never change, so the copy refers to them. The rest is small and is copied. Left out are RocksDB's lock, its
 // text log, and write-ahead logs, of which the state has none.
-enum class Share : uint8_t { kLink, kCopy, kLeave };
+enum class Share : uint8_t { kRefer, kCopy, kLeave };
 Share how_to_share(const fs::path& file) {
   const std::string name = file.filename();
-  if (file.extension() == ".sst") return Share::kLink;
+  if (file.extension() == ".sst") return Share::kRefer;
   if (name == "LOCK" || name.starts_with("LOG") || file.extension() == ".log") return Share::kLeave;
   return Share::kCopy;
 }
@@ -219,7 +219,7 @@ Status PinnedMember::open(const std::string& data_dir) {
   state = *std::move(pinned);
   owner = state->other_owner();
   const auto check = [this](const PinnedDirectory& directory) {
-    directory.seal(Links::kRefused);
+    KV_RETURN_IF_ERROR(directory.seal());
     KV_RETURN_IF_ERROR(check_has_no_device(directory));
     return owner || ::geteuid() != 0 ? Status() : check_is_roots(directory);
   };
@@ -272,12 +272,8 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
   KV_RETURN_IF_ERROR(with_way_out(check_is_members(data_dir, options.source == Source::kStateAndLog), options.source));
   PinnedMember member;
   KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
-  // The copy has links, so it can't be sealed against those of a container that has its folder.
-  constexpr Owner kRoot;
-  const bool confines_root = !member.owner && !options.temporary.empty() && ::geteuid() == 0 && can_run_as(kRoot);
-  const auto worker = confines_root ? kRoot : member.owner;
-  auto made = ScratchDirectory::make(options.temporary, worker);
-  if (!made.ok() && !options.temporary.empty()) made = ScratchDirectory::make("", worker);
+  auto made = ScratchDirectory::make(options.temporary, member.owner);
+  if (!made.ok() && !options.temporary.empty()) made = ScratchDirectory::make("", member.owner);
   if (!made.ok()) return member.explain(made.status());
   const ScratchDirectory& scratch = **made;
   const auto load_and_read = [&](const AskParent& ask) -> Result<std::string> {
@@ -285,7 +281,7 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
     KV_RETURN_IF_ERROR(with_way_out(cold.load(options.source), options.source));
     return reader(cold, ask);
   };
-  auto result = run_as(worker, member.reach(scratch.path()), load_and_read, options.answer);
+  auto result = run_as(member.owner, member.reach(scratch.path()), load_and_read, options.answer);
   if (result.ok()) return result;
   std::string text = result.status().text();
   // The tables of the copy are those of the member. Errors of other files may be about the disk of the copy.
@@ -296,6 +292,8 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
 
 ColdState::ColdState(const PinnedMember& member, std::string workplace)
     : member_(member), workplace_(std::move(workplace)) {}
+
+const std::string& ColdState::tables() const { return member_.state->path(); }
 
 Status ColdState::load(Source source) {
   const bool needs_log = source == Source::kStateAndLog;
@@ -310,6 +308,7 @@ Status ColdState::load(Source source) {
   const std::string copy = workplace() + "/state";
   KV_RETURN_IF_ERROR(copy_state(member_.state->path(), copy));
   store::StoreOptions options = store_options(copy);
+  options.shared_tables = tables();
   options.flush_on_close = false;
   auto opened = store::Store::open(options);
   if (!opened.ok()) return opened.status();
@@ -348,14 +347,11 @@ ColdState::~ColdState() {
 Status ColdState::copy_state(const std::string& from, const std::string& to) {
   KV_RETURN_IF_ERROR(make_private_directory(to));
   std::error_code error;
-  const fs::path absolute = fs::absolute(from, error);
-  if (error) return failed(from, error);
-  for (fs::directory_iterator it(absolute, error), end; !error && it != end; it.increment(error)) {
+  for (fs::directory_iterator it(from, error), end; !error && it != end; it.increment(error)) {
     const fs::path target = fs::path(to) / it->path().filename();
     const Share share = how_to_share(it->path());
-    if (share == Share::kLink) fs::create_symlink(it->path(), target, error);
+    if (share == Share::kRefer) KV_RETURN_IF_ERROR(append_to_file(target, ""));
     if (share == Share::kCopy) KV_RETURN_IF_ERROR(copy_own_file(it->path(), target));
-    if (error) return failed(it->path(), error);
   }
   if (error) return failed(from, error);
   return {};

@@ -56,6 +56,8 @@ class ColdState {
   uint64_t member_id() const { return member_id_; }
   // A directory that is removed with the copy, for files that are made from the state.
   const std::string& workplace() const { return workplace_; }
+  // The directory that has the tables of the state and of its checkpoints: see StoreOptions::shared_tables.
+  const std::string& tables() const;
 
  private:
   ColdState(const PinnedMember& member, std::string workplace);

@@ -2,7 +2,6 @@
 
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,6 +15,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/privilege/pinned_directory.h"
 #include "base/system/access.h"
 #include "base/system/files.h"
 #include "server/cluster/first_members.h"
@@ -167,15 +167,12 @@ Status check_rights_of_member(const std::string& data_dir) {
 
 // The data directory that has last used that log. Empty: that is not known.
 std::string owner_of_log(const std::string& log) {
-  // Root reads this in another user's directory. Opening a pipe would wait, and opening a device may start it.
-  const std::string name = log + kOwnerFile;
-  const int file = ::open(name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  const int file = open_regular_file(log + kOwnerFile);
   if (file < 0) return {};
-  const absl::Cleanup close_file = [file] { ::close(file); };
-  if (struct stat found{}; ::fstat(file, &found) != 0 || !S_ISREG(found.st_mode)) return {};
-  const std::string pinned = "/proc/self/fd/" + std::to_string(file);
-  std::string owner;
-  return read_file_part(exists(pinned) ? pinned : name, 0, PATH_MAX, &owner).ok() ? owner : "";
+  std::string owner(PATH_MAX, '\0');
+  owner.resize(static_cast<size_t>(std::max<ssize_t>(TEMP_FAILURE_RETRY(::read(file, owner.data(), owner.size())), 0)));
+  ::close(file);
+  return owner;
 }
 
 // Empty if that is `data_dir`. An owner that was moved, or whose link was changed, has no claim.

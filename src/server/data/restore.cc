@@ -89,7 +89,7 @@ class Home {
                 ", so root gives its owner no data. Choose another directory, or run this as that user"};
   }
   // These are of the deepest part that exists.
-  void seal() const { levels_.back()->seal(Links::kRefused); }
+  Status seal() const { return levels_.back()->seal(); }
   const std::string& path() const { return levels_.back()->path(); }
   std::optional<Owner> other_owner() const { return levels_.back()->other_owner(); }
   Status with_names(Status status) const {
@@ -162,7 +162,7 @@ class Destination {
     KV_RETURN_IF_ERROR(home.check_is_no_strangers());
     owner_ = home.other_owner();
     KV_RETURN_IF_ERROR(check_is_empty());
-    home.seal();
+    KV_RETURN_IF_ERROR(home.seal());
     if (log_dir_.empty()) return {};
     std::error_code error;
     log_link_ = fs::absolute(log_dir_, error) / "log";
@@ -173,7 +173,7 @@ class Destination {
     const auto make = [this](const AskParent&) { return to_result(log_home.make_missing()); };
     KV_RETURN_IF_ERROR(run_as(owner_, {.writes = {log_home.path()}}, make).status());
     KV_RETURN_IF_ERROR(log_home.make_missing());  // pins them
-    log_home.seal();
+    KV_RETURN_IF_ERROR(log_home.seal());
     return log_home.check_is_no_strangers();
   }
   const std::optional<Owner>& owner() const { return owner_; }

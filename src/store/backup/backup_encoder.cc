@@ -15,15 +15,15 @@ using namespace backup;
 namespace {
 
 // The files of a directory by name, so that the same directory always gives the same bytes.
-Result<std::vector<BackupEntry>> list_files(const std::string& directory) {
+Result<std::vector<BackupEntry>> list_files(const std::string& directory, const BackupEncoder::Locate& path_of) {
   std::vector<BackupEntry> files;
   std::error_code error;
   for (std::filesystem::directory_iterator it(directory, error), end; !error && it != end; it.increment(error)) {
     BackupEntry file{.name = it->path().filename()};
-    const std::string shown = directory + "/" + file.name;
-    if (!it->is_regular_file(error) || !is_file_name(file.name))
+    const std::string shown = path_of(file.name);
+    if (!std::filesystem::is_regular_file(shown, error) || !is_file_name(file.name))
       return Status(Code::kInternal, "backup: " + shown + " can't be part of a backup");
-    file.bytes = it->file_size(error);
+    file.bytes = std::filesystem::file_size(shown, error);
     if (error) break;
     if (file.bytes > kFileMaxBytes) return Status(Code::kInternal, "backup: " + shown + " is too large");
     files.push_back(std::move(file));
@@ -69,14 +69,17 @@ std::string encode_header(const BackupInfo& info, size_t files, size_t table_byt
 }  // namespace
 
 Result<std::unique_ptr<BackupEncoder>> BackupEncoder::open(const std::string& directory, const BackupInfo& info,
-                                                           Check check) {
+                                                           Check check, const Locate& locate) {
   KV_CHECK(info.storage_version.size() <= kVersionTextBytes, "the storage version is too long for a backup");
-  auto files = list_files(directory);
+  const auto path_of = [&](const std::string& name) {
+    return locate ? locate(directory + "/" + name) : directory + "/" + name;
+  };
+  auto files = list_files(directory, path_of);
   if (!files.ok()) return files.status();
   std::unique_ptr<BackupEncoder> encoder(new BackupEncoder());
-  encoder->directory_ = directory;
   encoder->check_ = std::move(check);
   encoder->files_ = *std::move(files);
+  for (const BackupEntry& file : encoder->files_) encoder->paths_.push_back(path_of(file.name));
   std::string table = encode_table(encoder->files_);
   if (table.size() > kTableMaxBytes) return Status(Code::kInternal, "backup: the names of the files are too long");
   uint64_t bytes = kHeaderBytes + table.size() + kSumBytes;
@@ -117,7 +120,7 @@ Status BackupEncoder::make(uint64_t offset, std::string* chunk) {
 
 Status BackupEncoder::read_piece(std::string* piece) {
   const BackupEntry& file = files_[file_];
-  const std::string path = directory_ + "/" + file.name;
+  const std::string& path = paths_[file_];
   if (fd_ < 0 && check_) KV_RETURN_IF_ERROR(check_(path));
   if (fd_ < 0) fd_ = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (fd_ < 0) return {Code::kInternal, "backup: " + path + ": " + std::strerror(errno)};

@@ -45,10 +45,11 @@ class BackupEncoder final : public BackupBytes {
  public:
   // Everything in `directory`, which must not change until the last byte was read. Fails when it holds anything but
   // regular files, or more than the format can hold. `check` gets the path of each file right before the file is read.
-  // Its error ends the backup.
+  // Its error ends the backup. `locate` gives the path that has the bytes of a file, if that may be another one.
   using Check = std::function<Status(const std::string& path)>;
+  using Locate = std::function<std::string(const std::string& path)>;
   static Result<std::unique_ptr<BackupEncoder>> open(const std::string& directory, const BackupInfo& info,
-                                                     Check check = {});
+                                                     Check check = {}, const Locate& locate = {});
   ~BackupEncoder() override;
 
  private:
@@ -56,11 +57,11 @@ class BackupEncoder final : public BackupBytes {
   Status make(uint64_t offset, std::string* chunk) override;
   Status read_piece(std::string* piece);
 
-  std::string directory_;
   Check check_;
   std::vector<BackupEntry> files_;
-  std::string head_;  // what comes before the first file, until it is produced
-  size_t file_ = 0;   // the one that is being read
+  std::vector<std::string> paths_;  // of those
+  std::string head_;                // what comes before the first file, until it is produced
+  size_t file_ = 0;                 // the one that is being read
   uint64_t file_offset_ = 0;
   int fd_ = -1;
 };

@@ -289,9 +289,11 @@ bool Database::has_room_to_compact(uint64_t grown_bytes) const {
 
 Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options) { return open(options, false); }
 
-Result<std::unique_ptr<Database>> Database::open_for_reading(const std::string& path) {
+Result<std::unique_ptr<Database>> Database::open_for_reading(const std::string& path,
+                                                             const std::string& shared_tables) {
   StoreOptions options;
   options.path = path;
+  options.shared_tables = shared_tables;
   options.create_if_missing = false;
   options.block_cache_bytes = 1 << 20;
   return open(options, true);
@@ -352,7 +354,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
                        database->merge_pauses_,   database->throttle_,    merge_guard};
-  const auto files = merge_guard->wrap(std::make_shared<TableFiles>());
+  const auto files = merge_guard->wrap(std::make_shared<TableFiles>(options.shared_tables));
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));
   };
@@ -363,7 +365,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   if (!s.ok()) {
     const std::string text = "state: " + options.path + ": " + s.ToString();
     if (s.IsNoSpace()) return Status(Code::kResourceExhausted, text);
-    if (s.ToString().find("LOCK") != std::string::npos || s.ToString().find("lock hold") != std::string::npos) {
+    if (s.ToString().find("While lock file") != std::string::npos ||
+        s.ToString().find("lock hold") != std::string::npos) {
       return Status(Code::kUnavailable, text + " (another process holds it)");
     }
     const bool damaged = s.IsCorruption() || s.IsPathNotFound() || s.IsNotFound() || s.IsInvalidArgument();
@@ -386,6 +389,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
     }
   }
   database->least_free_bytes_ = options.least_free_bytes;
+  database->shared_tables_ = options.shared_tables;
   database->has_quota_ = options.has_quota;
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;

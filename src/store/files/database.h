@@ -32,12 +32,14 @@ class Database {
  public:
   static Result<std::unique_ptr<Database>> open(const StoreOptions& options);
   // Changes no files and takes no lock.
-  static Result<std::unique_ptr<Database>> open_for_reading(const std::string& path);
+  static Result<std::unique_ptr<Database>> open_for_reading(const std::string& path,
+                                                            const std::string& shared_tables = {});
   ~Database();
   Database(const Database&) = delete;
   Database& operator=(const Database&) = delete;
 
   const std::string& path() const { return db_->GetName(); }
+  const std::string& shared_tables() const { return shared_tables_; }  // as in StoreOptions
 
   rocksdb::ColumnFamilyHandle* head() const { return handles_[kHead]; }
   rocksdb::ColumnFamilyHandle* history() const { return handles_[kHistory]; }
@@ -181,6 +183,7 @@ class Database {
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};
+  std::string shared_tables_;
   WaypointKeys waypoint_keys_;
   mutable std::mutex checkpoint_mutex_;
   std::function<bool()> may_raise_format_;

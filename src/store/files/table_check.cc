@@ -96,4 +96,12 @@ Status verify_table(const std::string& path) {
   return verified;
 }
 
+std::string locate_table(const std::string& path, const std::string& shared_tables) {
+  namespace fs = std::filesystem;
+  std::error_code error;
+  if (shared_tables.empty() || !is_table(path) || fs::file_size(path, error) != 0) return path;
+  const fs::path shared = shared_tables / fs::path(path).filename();
+  return fs::exists(shared, error) || error ? shared.string() : path;
+}
+
 }  // namespace kv::store

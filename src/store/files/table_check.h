@@ -22,4 +22,7 @@ using TableBytes = std::function<Status(uint64_t offset, size_t bytes, std::stri
 // The same for a table that is not a file of its own. `name` is for errors. An error of `read` is returned as it is.
 Status verify_table(const std::string& name, uint64_t size_bytes, const TableBytes& read);
 
+// The file that has the bytes of `path`: see StoreOptions::shared_tables. Without those, it is `path` itself.
+std::string locate_table(const std::string& path, const std::string& shared_tables);
+
 }  // namespace kv::store

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "store/files/read_limit.h"
+#include "store/files/table_check.h"
 
 namespace kv::store {
 namespace {
@@ -94,10 +95,22 @@ class Table final : public rocksdb::FSRandomAccessFile {
 IOStatus TableFiles::NewRandomAccessFile(const std::string& name, const rocksdb::FileOptions&,
                                          std::unique_ptr<rocksdb::FSRandomAccessFile>* file, rocksdb::IODebugContext*) {
   if (ReadLimit::forbids_disk()) return miss();
-  auto table = std::make_unique<Table>(name);
+  auto table = std::make_unique<Table>(locate_table(name, shared_tables_));
   IOStatus opened = table->open();
   if (opened.ok()) *file = std::move(table);
   return opened;
+}
+
+// A checkpoint copies its tables by this, on a file system without hard links.
+IOStatus TableFiles::NewSequentialFile(const std::string& name, const rocksdb::FileOptions& options,
+                                       std::unique_ptr<rocksdb::FSSequentialFile>* file,
+                                       rocksdb::IODebugContext* debug) {
+  return target()->NewSequentialFile(locate_table(name, shared_tables_), options, file, debug);
+}
+
+IOStatus TableFiles::GetFileSize(const std::string& name, const rocksdb::IOOptions& options, uint64_t* size_bytes,
+                                 rocksdb::IODebugContext* debug) {
+  return target()->GetFileSize(locate_table(name, shared_tables_), options, size_bytes, debug);
 }
 
 }  // namespace kv::store

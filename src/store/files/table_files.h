@@ -11,18 +11,29 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 
 namespace kv::store {
 
 class TableFiles final : public rocksdb::FileSystemWrapper {
  public:
-  TableFiles() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
+  // See StoreOptions::shared_tables.
+  explicit TableFiles(std::string shared_tables = {})
+      : FileSystemWrapper(rocksdb::FileSystem::Default()), shared_tables_(std::move(shared_tables)) {}
 
   const char* Name() const override { return "kvd.TableFiles"; }
 
   rocksdb::IOStatus NewRandomAccessFile(const std::string& name, const rocksdb::FileOptions& options,
                                         std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
                                         rocksdb::IODebugContext* debug) override;
+  rocksdb::IOStatus NewSequentialFile(const std::string& name, const rocksdb::FileOptions& options,
+                                      std::unique_ptr<rocksdb::FSSequentialFile>* file,
+                                      rocksdb::IODebugContext* debug) override;
+  rocksdb::IOStatus GetFileSize(const std::string& name, const rocksdb::IOOptions& options, uint64_t* size_bytes,
+                                rocksdb::IODebugContext* debug) override;
+
+ private:
+  const std::string shared_tables_;
 };
 
 // The error of such a read. RocksDB expects this code of any read, because its own deadlines have it.

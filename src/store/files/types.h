@@ -38,6 +38,9 @@ struct Lease {
 
 struct StoreOptions {
   std::string path;
+  // For the copy of a stopped state: that state's directory. An empty table in the copy, or in its checkpoints, stands
+  // for the one with its name there. Links would do that too, but root follows none (base/privilege/reach.h).
+  std::string shared_tables;
   bool create_if_missing = true;
   size_t write_buffer_bytes = 64 << 20;  // memtables, all column families together, before a flush begins
   size_t block_cache_bytes = 256 << 20;

@@ -77,7 +77,7 @@ class WatchedFileSystem final : public rocksdb::FileSystemWrapper {
 
   IOStatus NewWritableFile(const std::string& name, const FileOptions& options, std::unique_ptr<FSWritableFile>* file,
                            IODebugContext* debug) override {
-    // The name may be a link to the table of another directory: that of a backup, or of a state that is only read.
+    // The name may be a link to the table of another directory, such as that of a backup.
     if (name.ends_with(".sst")) target()->DeleteFile(name, options.io_options, debug).PermitUncheckedError();
     return watch(name, target()->NewWritableFile(name, options, file, debug), file);
   }
