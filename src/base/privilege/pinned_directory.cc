@@ -95,8 +95,8 @@ bool works_in_strangers_directory() {
 bool is_stray_device(int fd) {
   struct stat found {};
   if (::fstat(fd, &found) != 0 || (!S_ISCHR(found.st_mode) && !S_ISBLK(found.st_mode))) return false;
-  std::error_code without_proc;
-  return !fs::read_symlink(descriptor_path(fd), without_proc).native().starts_with("/dev/") && !without_proc;
+  std::error_code error;  // without /proc, only root can have laid it
+  return !fs::read_symlink(descriptor_path(fd), error).native().starts_with("/dev/") && !error;
 }
 
 // Such as `latest.db -> 17.db`. A user who moves that link reaches no more than by renaming what is beside it.
