@@ -122,6 +122,7 @@ Status LocalMember::open() {
   auto log = raft::LogStore::open(log_options);
   if (!log.ok()) return log.status();
   log_ = std::move(*log);
+  KV_RETURN_IF_ERROR(check_no_restore(options_.data_dir));
   if (const auto removal = removal_note(options_.data_dir); removal && !options_.force_new_cluster) return *removal;
   auto bootstrap = identify(*log_, options_);
   if (!bootstrap.ok()) return bootstrap.status();

@@ -319,6 +319,19 @@ class OtherFiles(WithMember):
                     self.assertIn(last_words, late.communicate(timeout=120)[1])
                 self.assertEqual(sorted(os.listdir(self.data)), ["log", "state"])
 
+    def test_a_member_does_not_serve_beside_a_restore_that_began_after_its_first_look(self):
+        trace, program = self.directory / "trace", self.directory / "paused"
+        trace.touch()
+        program.write_text(f'#!/bin/sh\nexec strace -D -o {trace} -e mkdir -e inject=mkdir:signal=STOP:when=1 {KVD} "$@"\n')
+        program.chmod(0o700)
+        self.member = Member(program, "m", str(self.data), str(self.directory / "m.log")).start()
+        self.addCleanup(self.member.end)
+        until(lambda: "stopped by SIGSTOP" in trace.read_text())
+        (self.data / "restoring").mkdir(parents=True)
+        self.member.process.send_signal(signal.SIGCONT)
+        until(lambda: not self.member.running() or self.member.serves())
+        self.assertIn("was not finished", self.member.log())
+
     def test_a_pipe_is_no_backup(self):
         os.mkfifo(self.backup)
         for done in self.restore(), kvctl("snapshot", "status", self.backup), kvctl("hashkv", self.backup):

@@ -422,17 +422,19 @@ Status check_log_is_not_shared(const std::string& data_dir) {
               "/log a symbolic link to that. If it replaces the original, delete the link " + owner + "/log"};
 }
 
+Status check_no_restore(const std::string& data_dir) {
+  if (!exists(data_dir + "/restoring")) return {};
+  return {Code::kInvalidArgument,
+          "a restore into " + data_dir +
+              " was not finished. Run `kvctl snapshot restore` again, or delete the contents "
+              "of the directory to start without the backup. If you have moved older data back into it, delete only " +
+              data_dir + "/restoring"};
+}
+
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths) {
   KV_RETURN_IF_ERROR(check_rights(data_dir));
   if (!exists(data_dir)) return {};
-  if (exists(data_dir + "/restoring")) {
-    return {
-        Code::kInvalidArgument,
-        "a restore into " + data_dir +
-            " was not finished. Run `kvctl snapshot restore` again, or delete the contents "
-            "of the directory to start without the backup. If you have moved older data back into it, delete only " +
-            data_dir + "/restoring"};
-  }
+  KV_RETURN_IF_ERROR(check_no_restore(data_dir));
   if (has_log(data_dir)) return check_log_is_not_shared(data_dir);
   if (is_etcd_data(data_dir)) return {};
   std::error_code ignored;

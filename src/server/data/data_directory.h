@@ -88,6 +88,10 @@ std::vector<std::string> backup_checkpoints(const std::string& directory);
 // `own_paths` are further files and directories that this process writes to. They may be in the directory, also
 // below others if those have no other files.
 Status check_data_directory(const std::string& data_dir, const std::vector<std::string>& own_paths = {});
+
+// Part of that check. A member repeats it once it has a log. A restore looks for a log after it has made its sign, so
+// at least one of them notices the other.
+Status check_no_restore(const std::string& data_dir);
 // InvalidArgument if another data directory has last used its log. A copy, or one that was put aside, keeps the link of
 // --wal-dir.
 Status check_log_is_not_shared(const std::string& data_dir);

@@ -279,7 +279,7 @@ class Workplace {
   Status check_room(uint64_t needed_bytes) const {
     std::error_code error;
     const fs::space_info space = fs::space(target_, error);
-    if (error || space.available >= needed_bytes) return {};
+    if (error || space.capacity == 0 || space.available >= needed_bytes) return {};  // ramfs tells no size
     return {Code::kResourceExhausted, "the disk of " + target_ + " has " + std::to_string(space.available >> 20) +
                                           " MiB free, and the backup needs " + std::to_string(needed_bytes >> 20) +
                                           " MiB"};
