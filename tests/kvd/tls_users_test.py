@@ -251,15 +251,20 @@ class CertificateUsers(TlsCase):
 
     def test_a_foreign_web_page_does_not_get_the_certificate_of_its_browser(self):
         port = self.serve("--cors=*,https://good.example", trusted_ca_file=self.ca.ca)
-        url = f"https://127.0.0.1:{port}"
+        url, plain = f"https://127.0.0.1:{port}", f"http://127.0.0.1:{port}"
         for version in "--http1.1", "--http2":
-            for origin, is_allowed in ("https://evil.example", False), ("https://good.example", True), (url, True):
+            for origin, is_allowed in ("https://evil.example", False), ("https://good.example", True), (url, True), (plain, False):
                 def ask(path, *flags):
                     return self.curl(url + path, version, "-i", "-H", f"Origin: {origin}", *flags, who=self.alice).stdout
 
                 self.assertEqual('"revision"' in ask("/v3/kv/put", "-d", '{"key":"aw=="}'), is_allowed, origin)
                 for head in ask("/etcdserverpb.KV/Put", "-X", "OPTIONS"), ask("/v2/keys/"):
                     self.assertEqual("access-control-allow-origin" in head.lower(), "good" in origin, head)
+
+    def test_no_answer_to_a_login_is_left_in_the_cache_of_a_browser(self):
+        url = f"https://127.0.0.1:{self.serve()}/v2/keys/"
+        for login in ["-u", "root:secret"], ["-H", "Authorization: token"]:
+            self.assertIn("cache-control: no-store", self.curl(url, "-i", *login).stdout.lower())
 
     def python(self, port, **more):
         try:

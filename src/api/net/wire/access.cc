@@ -45,7 +45,8 @@ bool AccessRules::serves_page(const HttpRequest& request) const {
   // Browsers let any page open a WebSocket and read from it, so the answer can't be hidden from the page.
   const bool reads = request.method == "GET" || request.method == "HEAD" || request.method == "OPTIONS";
   if (reads && request.header("upgrade").empty()) return true;
-  // A page that came from this server, or through the same proxy.
+  // A page that came from this server, or through the same proxy. Any host on the way can fake one without TLS.
+  if (request.secure && !origin.starts_with("https://")) return false;
   const size_t name = origin.find("://");
   return has_own_pages_ && name != std::string_view::npos && origin.substr(name + 3) == request.header("host");
 }
@@ -79,6 +80,9 @@ void AccessRules::add_headers(const HttpRequest& request, HttpFields& fields) co
     fields.emplace_back("x-frame-options", "DENY");
     fields.emplace_back("cross-origin-resource-policy", "same-origin");
   }
+  // A page without the credentials could fetch the answer from the browser's cache.
+  if (request.has_certificate || !request.header("authorization").empty())
+    fields.emplace_back("cache-control", "no-store");
   std::string_view origin = "*";
   // Browsers send no password where "*" is the answer, but Chromium does show its certificate. A page that passes the
   // preflight can make gRPC calls, as the user of that certificate.
