@@ -6,6 +6,7 @@ usage: damaged_files_test.py KVD KVCTL
 import base64
 import ctypes
 import os
+import re
 import shutil
 import signal
 import struct
@@ -122,6 +123,24 @@ class Crash(WithMember):
         self.assertTrue(self.start())
         self.assertEqual(self.member.get("k"), "v")
 
+    def test_a_backup_needs_no_hard_links_and_never_has_an_empty_table(self):
+        def save(*injected):
+            return subprocess.run(["strace", "-o", trace, *injected, KVCTL, "snapshot", "save", f"--data-dir={self.data}", self.backup],
+                                  capture_output=True, timeout=120).returncode == 0
+
+        self.start()
+        self.member.put("k", "v")
+        self.member.end(signal.SIGTERM)
+        trace = self.directory / "trace"
+        (self.data / "state/@eaDir").mkdir()  # as on a NAS
+        self.assertTrue(save("-e", "inject=link,linkat:error=EPERM"))
+        kvctl("snapshot", "status", self.backup).check_returncode()
+        self.assertTrue(save("-e", "newfstatat"))
+        looks = [number for number, call in enumerate(trace.read_text().splitlines(), 1) if re.search(r"checkpoint/\d+\.sst", call)]
+        for number in looks[-4:]:
+            if save("-e", f"inject=newfstatat:error=EIO:when={number}"):
+                kvctl("snapshot", "status", self.backup).check_returncode()
+
     def test_a_state_that_was_put_aside_is_not_saved_with_the_log_of_its_successor(self):
         wal, aside = self.directory / "wal", self.directory / "aside"
         self.member.flags = [f"--wal-dir={wal}"]
@@ -195,8 +214,10 @@ class Manifest(WithMember):
         kvctl("defrag", f"--data-dir={sound}").check_returncode()
         os.truncate(self.path(), earlier)
         tables = sorted(self.data.glob("state/*.sst"))
-        self.assertIn("only the raft log can show", kvctl("defrag", f"--data-dir={self.data}").stderr)
-        self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
+        for _ in range(2):
+            self.assertIn("only the raft log can show", kvctl("defrag", f"--data-dir={self.data}").stderr)
+            self.assertFalse(self.start())  # that leaves an empty log
+            self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
 
     def test_nor_does_damage_in_any_record_of_a_first_manifest(self):
         self.member.flags += ["--snapshot-count=10", "--snapshot-catchup-entries=1"]

@@ -575,6 +575,8 @@ class EtcdData(unittest.TestCase):
         cluster.start(KVD)
         self.assertEqual(cluster.processes["m0"].wait(timeout=60), 1)
         self.assertIn("etcd has run on", cluster.log("m0"))
+        status = subprocess.run([KVCTL, "snapshot", "status", data], capture_output=True, text=True, timeout=120)
+        self.assertIn("etcd seems to have run", status.stderr)
         for value, away in ("kvd", ["member"]), ("etcd", ["log", "state"]):
             copy = shutil.copytree(data, cluster.data(value), ignore=shutil.ignore_patterns(*away))
             cluster.start(KVD, flags=[f"--data-dir={copy}"])

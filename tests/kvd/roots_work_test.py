@@ -648,6 +648,23 @@ class ContainerWithRootsId(WithOwner):
                 (self.data / part).symlink_to(theirs / part)
                 self.assertIn(words, kvctl("snapshot", "save", f"--data-dir={self.data}", self.data / "cold.db").stderr)
 
+    def test_nor_does_its_log_lead_to_a_mount_of_its_own(self):
+        self.restore()
+        (self.data / "log").rename(self.wal / "log")
+        container = self.enterContext(subprocess.Popen(["unshare", "--mount", "sh", "-c", "echo && exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        container.stdout.readline()
+        (self.data / "log").symlink_to(f"/proc/{container.pid}/root{self.wal}/log")
+        self.assertIn("of another namespace", kvctl("snapshot", "status", self.data).stderr)
+
+    def test_the_name_of_its_link_does_not_become_a_command_of_a_template(self):
+        until(self.member.start().serves)
+        template, link = self.directory / "template", self.wal / "app.conf"
+        template.write_text("new")
+        os.chown(self.wal, 0, 0)
+        link.symlink_to("x;cd elsewhere;touch made;#")
+        self.expect_no_harm(kvctl(f"--endpoints=127.0.0.1:{self.member.client}", "template", "--once", "--check", "grep -q 'new' {}",
+                                  f"{template}:{link}", cwd=self.directory), code=6)
+
     def test_roots_own_member_is_saved_after_its_data_directory_was_renamed(self):
         self.member.flags = [f"--wal-dir={self.directory}/roots-wal"]
         self.assertTrue(self.start())

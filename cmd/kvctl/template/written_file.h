@@ -28,6 +28,8 @@ class WrittenFile {
   // What write() will replace. nullopt when there is no such file.
   Result<std::optional<std::string>> read_old();
   Status write(std::string_view text);
+  // Without links, after read_old() or write().
+  const std::string& path() const { return path_; }
   // Where the new text is until put_in_place().
   std::string temporary() const { return path_ + suffix_; }
   // Whether a user other than this one and root has chosen a part of that name.

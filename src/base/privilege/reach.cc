@@ -96,6 +96,9 @@ Result<int> open_sealed(int directory) {
   if (!may_mount) return mount_failed(EPERM);
   constexpr unsigned kWholeTree = AT_EMPTY_PATH | AT_RECURSIVE;
   const int tree = ::open_tree(directory, "", kWholeTree | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+  // A link through /proc can lead to such a mount.
+  if (tree < 0 && errno == EINVAL)
+    return Status(Code::kFailedPrecondition, "its mount is of another namespace, or is unbindable");
   if (tree < 0) return mount_failed(errno);
   mount_attr rules{.attr_set = MOUNT_ATTR_NODEV | MOUNT_ATTR_NOSYMFOLLOW};
   if (::mount_setattr(tree, "", kWholeTree, &rules, sizeof rules) == 0) return tree;

@@ -25,6 +25,7 @@
 #include "server/call/pending_calls.h"
 #include "server/cluster/first_members.h"
 #include "server/data/data_directory.h"
+#include "server/data/etcd_data.h"
 #include "server/data/etcd_snapshot.h"
 #include "server/data/known_commit.h"
 #include "server/data/open_backup.h"
@@ -66,14 +67,15 @@ Status failed(const std::string& path, const std::error_code& error) {
   return {Code::kInternal, path + ": " + error.message()};
 }
 
-// Tables never change, so the copy refers to them. The rest is small and is copied. Left out are RocksDB's lock, its
-// text log, and write-ahead logs, of which the state has none.
+// Tables never change, so the copy refers to them. What describes them is small, and is copied. All else is left out,
+// such as the folders that a NAS adds. The state has no write-ahead logs.
 enum class Share : uint8_t { kRefer, kCopy, kLeave };
 Share how_to_share(const fs::path& file) {
   const std::string name = file.filename();
   if (file.extension() == ".sst") return Share::kRefer;
-  if (name == "LOCK" || name.starts_with("LOG") || file.extension() == ".log") return Share::kLeave;
-  return Share::kCopy;
+  const bool describes =
+      name == "CURRENT" || name == "IDENTITY" || name.starts_with("MANIFEST-") || name.starts_with("OPTIONS-");
+  return describes ? Share::kCopy : Share::kLeave;
 }
 
 // A link must not get another file into the copy, and so into a backup.
@@ -131,6 +133,9 @@ Status check_against_log(const PinnedMember& member, std::vector<int>* locks) {
   options.read_only = true;
   KV_RETURN_IF_ERROR(hold(options.path + "/kvd.lock", locks));
   const auto log = raft::LogStore::open(options);
+  // A refused start leaves such a log in the place of a lost one.
+  if (log.ok() && (*log)->last_index() == raft::Index(0))
+    return check_loses_no_table(state, {Code::kNotFound, options.path + " is empty"});
   if (log.ok()) return check_log_continues_state(**log, state);
   if (absl::StrContains(log.status().text(), std::strerror(EACCES))) return log.status();
   return check_loses_no_table(state, log.status());
@@ -272,6 +277,9 @@ Result<std::string> ColdState::read(const std::string& data_dir, const Options& 
   KV_RETURN_IF_ERROR(with_way_out(check_is_members(data_dir, options.source == Source::kStateAndLog), options.source));
   PinnedMember member;
   KV_RETURN_IF_ERROR(member.explain(member.open(data_dir)));
+  if (etcd_seems_newer(data_dir))
+    log_warning("etcd seems to have run on this directory since kvd converted it: its later writes are left out",
+                {{"data_dir", data_dir}});
   auto made = ScratchDirectory::make(options.temporary, member.owner);
   if (!made.ok() && !options.temporary.empty()) made = ScratchDirectory::make("", member.owner);
   if (!made.ok()) return member.explain(made.status());

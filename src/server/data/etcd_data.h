@@ -26,6 +26,9 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
 bool awaits_comparison(const std::string& data_dir);
 Status note_comparison(const std::string& data_dir);
 
+// By the times of two files alone, so a copy of the directory may seem so too. Opens neither.
+bool etcd_seems_newer(const std::string& data_dir);
+
 // For every start. Removes what a complete takeover has left. InvalidArgument if etcd has run on the directory since:
 // each program may then have writes that the other lacks, and only the operator knows which count.
 Status resume_after_takeover(const std::string& data_dir);

@@ -97,11 +97,11 @@ Status verify_table(const std::string& path) {
 }
 
 std::string locate_table(const std::string& path, const std::string& shared_tables) {
-  namespace fs = std::filesystem;
+  if (shared_tables.empty() || !is_table(path)) return path;
+  // After an error too. That may fail, but the empty file must never pass for the table.
   std::error_code error;
-  if (shared_tables.empty() || !is_table(path) || fs::file_size(path, error) != 0) return path;
-  const fs::path shared = shared_tables / fs::path(path).filename();
-  return fs::exists(shared, error) || error ? shared.string() : path;
+  if (std::filesystem::file_size(path, error) > 0 && !error) return path;
+  return shared_tables / std::filesystem::path(path).filename();
 }
 
 }  // namespace kv::store

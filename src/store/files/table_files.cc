@@ -108,6 +108,13 @@ IOStatus TableFiles::NewSequentialFile(const std::string& name, const rocksdb::F
   return target()->NewSequentialFile(locate_table(name, shared_tables_), options, file, debug);
 }
 
+// The copy of a state may be on FAT or FUSE, which refuse with EPERM. RocksDB copies only after NotSupported.
+IOStatus TableFiles::LinkFile(const std::string& from, const std::string& to, const rocksdb::IOOptions& options,
+                              rocksdb::IODebugContext* debug) {
+  IOStatus linked = target()->LinkFile(from, to, options, debug);
+  return linked.ok() || shared_tables_.empty() ? linked : IOStatus::NotSupported(linked.ToString());
+}
+
 IOStatus TableFiles::GetFileSize(const std::string& name, const rocksdb::IOOptions& options, uint64_t* size_bytes,
                                  rocksdb::IODebugContext* debug) {
   return target()->GetFileSize(locate_table(name, shared_tables_), options, size_bytes, debug);

@@ -62,13 +62,27 @@ std::variant<std::vector<Target>, Exit> read_targets(const Arguments& arguments)
   return targets;
 }
 
+bool is_plain(const std::string& name) {
+  return std::ranges::all_of(
+      name, [](unsigned char c) { return c >= 0x80 || std::isalnum(c) != 0 || std::strchr("/._-+@,:", c) != nullptr; });
+}
+
+// Apart from plain ones. Any other comes from a link or from the working directory, which another user may have named.
+bool has_only_given_parts(const std::filesystem::path& real, const std::filesystem::path& given) {
+  return std::all_of(real.begin(), real.end(), [&given](const std::filesystem::path& part) {
+    return is_plain(part) || std::find(given.begin(), given.end(), part) != given.end();
+  });
+}
+
 // The command of --check, with the file's name in the place of each "{}". No quoting is safe within quotes that the
 // command has itself, so a name that another user has chosen must not need any.
-Result<std::string> check_of(std::string command, const WrittenFile& file) {
+Result<std::string> check_of(std::string command, const WrittenFile& file, const std::filesystem::path& given) {
   std::string name = file.temporary();
-  const auto is_plain = [](unsigned char c) { return c >= 0x80 || std::isalnum(c) != 0 || std::strchr("/._-+@,:", c); };
-  if (!std::ranges::all_of(name, is_plain)) {
+  if (!is_plain(name)) {
     if (file.has_foreign_link()) return invalid_argument("another user's link leads to " + go_quote(name));
+    if (command.find_first_of("'\"`\\") != command.npos && !has_only_given_parts(file.path(), given))
+      return invalid_argument("--check has quotes, so " + go_quote(name) +
+                              " can't be passed to it safely: give that path as the destination");
     if (command.find_first_of("'\"") == command.npos) name = for_shell(name);
   }
   for (size_t at = command.find("{}"); at != command.npos; at = command.find("{}", at + name.size()))
@@ -146,7 +160,7 @@ class TemplateRun {
     if (flags_.dry_run) return show(target, old->value_or(""), text);
     Status written = file.write(text);
     if (written.ok() && !flags_.check.empty()) {
-      const auto check = check_of(flags_.check, file);
+      const auto check = check_of(flags_.check, file, target.destination);
       if (!check.ok()) return {kExitIo, target.destination + " is left as it was: " + check.status().text()};
       if (Exit refused = run(*check); refused.code != kExitOk) {
         refused.error = target.destination + " is left as it was: " + refused.error;
