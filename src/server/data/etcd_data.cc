@@ -334,10 +334,9 @@ bool awaits_comparison(const std::string& data_dir) { return is_there(data_dir +
 Status note_comparison(const std::string& data_dir) { return remove_durably(data_dir + "/log" + kUncomparedFile); }
 
 bool etcd_seems_newer(const std::string& data_dir) {
-  std::error_code error, other_error;
+  std::error_code error;
   const auto written = std::filesystem::last_write_time(data_dir + "/member/snap/db", error);
-  const auto converted = std::filesystem::last_write_time(data_dir + "/log" + kEtcdMarkFile, other_error);
-  return !error && !other_error && written > converted;
+  return !error && written > std::filesystem::last_write_time(data_dir + "/log" + kEtcdMarkFile, error) && !error;
 }
 
 Status resume_after_takeover(const std::string& data_dir) {
