@@ -20,6 +20,7 @@ struct FileStamp {
   ino_t inode = 0;
   off_t size = -1;  // -1: there is no file
   int64_t modified_ns = 0;
+  int64_t changed_ns = 0;  // `cp -p` and chmod change only this
 
   bool operator==(const FileStamp&) const = default;
 };

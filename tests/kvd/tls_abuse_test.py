@@ -240,6 +240,18 @@ class TlsAbuse(TlsCase):
         os.rename(self.ca.revoke("bob"), crl)
         self.assertTrue(eventually(lambda: self.curl(f"https://localhost:{port}/version", who=bob).returncode != 0))
 
+    def test_a_revocation_list_is_read_again_although_it_keeps_its_size_and_its_time(self):
+        def write(source):
+            crl.write_text(Path(source).read_text().ljust(10_000, "\n"))
+            os.utime(crl, (1, 1))
+
+        crl, carol = Path(self.directory, "crl.pem"), self.ca.issue("carol", cn="carol", hosts=())
+        write(self.ca.revoke())
+        url = f"https://localhost:{self.serve_known(client_crl_file=crl)}/version"
+        self.assertEqual(self.curl(url, who=carol).returncode, 0)
+        write(self.ca.revoke("carol"))
+        self.assertTrue(eventually(lambda: self.curl(url, who=carol).returncode != 0))
+
     def test_a_chain_leads_through_cas_only(self):
         def issue(name, issuer, extension):
             Path(self.ca.path("ext")).write_text(extension + "\n")
