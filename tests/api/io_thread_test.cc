@@ -9,6 +9,7 @@
 #include <future>
 #include <memory>
 #include <thread>
+#include <utility>
 #include <vector>
 
 #include "api/net/io/work_line.h"
@@ -310,6 +311,33 @@ class QuietMember final : public TurnMember {
   const Origin origin_;
   const std::optional<int64_t> idle_since_ms_;
 };
+
+// As the acceptor in a flood.
+TEST(IoThread, A_slow_handler_that_is_always_ready_does_not_stop_the_lines) {
+  std::vector<uint64_t> served;  // on the thread, as the next three
+  size_t turns = 0, calls_without_turn = 0, most = 0;
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  std::promise<void> ended;
+  std::function<void(int)> accept = [&](int left) {
+    if (left == 0) return ended.set_value();
+    if (std::exchange(turns, served.size()) != served.size()) calls_without_turn = 0;
+    most = std::max(most, ++calls_without_turn);
+    std::this_thread::sleep_for(milliseconds(20));
+    boost::asio::post(thread->context(), [&accept, left] { accept(left - 1); });
+  };
+  thread->start();
+  thread->post([&] {
+    for (int i = 0; i < 200; ++i) {
+      const auto member = std::make_shared<BusyMember>(*thread, Origin{1, 1}, served);
+      thread->adopt(member);
+      thread->line_up(*member);
+    }
+    accept(100);
+  });
+  ended.get_future().wait();
+  thread->stop();
+  EXPECT_LT(most, 30U);  // a loaded machine only makes them fewer
+}
 
 TEST(IoThread, Priority_clients_do_not_wait_for_a_backlog_of_Asio) {
   struct Probe final : BusyMember {

@@ -524,6 +524,17 @@ class LinksOfTheOwner(WithOwner):
         kvctl(*render, f"{template}:{plain}").check_returncode()
         self.assertNotIn(name, os.listxattr(plain))
 
+    def test_the_owner_gets_a_new_file_only_after_root_has_checked_it(self):
+        until(self.member.start().serves)
+        template, script = self.directory / "template", self.directory / "script"
+        template.write_text("#!/bin/sh\nstat -c %u:%a $0\n")
+        for owner, check, seen in (NOBODY, "sh {}", "0:600\n"), (0, "{}", "0:750\n"):
+            script.write_text("old")
+            script.chmod(0o750)
+            os.chown(script, owner, owner)
+            done = kvctl(f"--endpoints=127.0.0.1:{self.member.client}", "template", "--once", "--check", check, f"{template}:{script}")
+            self.assertEqual((done.stdout, script.stat().st_uid, stat.S_IMODE(script.stat().st_mode)), (seen, owner, 0o750), done.stderr)
+
     def test_a_filter_that_kills_at_unknown_system_calls_stops_no_command(self):
         def kill_at_new_calls():
             load_number, if_at_least, give = 0x20, 0x35, 0x06

@@ -120,6 +120,7 @@ Result<std::optional<std::string>> read_template(const std::string& path) {
 }
 
 WrittenFile::~WrittenFile() {
+  if (fd_ >= 0) ::close(fd_);
   if (!suffix_.empty()) ::unlink((pinned_path_ + suffix_).c_str());
 }
 
@@ -176,21 +177,29 @@ Status WrittenFile::write(std::string_view text) {
     if (n < 0 && errno != EINTR) status = file_error(temporary());
     if (n > 0) text.remove_prefix(static_cast<size_t>(n));
   }
-  if (status.ok() && replaces && ::geteuid() == 0 && ::fchown(fd, old.st_uid, old.st_gid) != 0) {
-    status = file_error(temporary());
-  }
-  // Any other user can keep only a group that it belongs to.
-  if (replaces && ::geteuid() != 0) std::ignore = ::fchown(fd, ::geteuid(), old.st_gid);
-  if (status.ok() && replaces && !copy_acl(pinned_path_, fd)) status = file_error(temporary());
-  // Without the set-user-ID bit: the old file may be a hard link to a program of root.
-  if (status.ok() && ::fchmod(fd, replaces ? old.st_mode & 0777 : mode_of_new_file()) != 0)
-    status = file_error(temporary());
   if (status.ok() && ::fsync(fd) != 0) status = file_error(temporary());
-  ::close(fd);
+  // A check could not execute a file that is open for writing. Its name may lead to another file by now.
+  fd_ = ::open(("/proc/self/fd/" + std::to_string(fd)).c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd_ >= 0) ::close(fd);
+  if (fd_ < 0) fd_ = fd;  // without /proc
+  if (replaces) old_ = old;
+  // Root's check reads the file next. No other user may write to it until then.
+  has_rights_ = !replaces || ::geteuid() != 0 || (old.st_uid == 0 && (old.st_mode & (S_IWGRP | S_IWOTH)) == 0);
+  if (status.ok() && has_rights_ && !set_rights()) status = file_error(temporary());
   return status;
 }
 
+bool WrittenFile::set_rights() const {
+  if (!old_) return ::fchmod(fd_, mode_of_new_file()) == 0;
+  if (::geteuid() == 0 && ::fchown(fd_, old_->st_uid, old_->st_gid) != 0) return false;
+  // Any other user can keep only a group that it belongs to.
+  if (::geteuid() != 0) std::ignore = ::fchown(fd_, ::geteuid(), old_->st_gid);
+  // Without the set-user-ID bit: the old file may be a hard link to a program of root.
+  return copy_acl(pinned_path_, fd_) && ::fchmod(fd_, old_->st_mode & 0777) == 0;
+}
+
 Status WrittenFile::put_in_place() {
+  if ((!has_rights_ && !set_rights()) || ::fsync(fd_) != 0) return file_error(temporary());
   if (::rename((pinned_path_ + suffix_).c_str(), pinned_path_.c_str()) != 0) return file_error(path_);
   suffix_.clear();
   return {};

@@ -1,6 +1,8 @@
 // A file that a template is rendered to.
 #pragma once
 
+#include <sys/stat.h>
+
 #include <memory>
 #include <optional>
 #include <string>
@@ -27,6 +29,8 @@ class WrittenFile {
 
   // What write() will replace. nullopt when there is no such file.
   Result<std::optional<std::string>> read_old();
+  // Call it once. If root replaces a file that another user may write, the new one is root's alone until
+  // put_in_place().
   Status write(std::string_view text);
   // Without links, after read_old() or write().
   const std::string& path() const { return path_; }
@@ -38,11 +42,15 @@ class WrittenFile {
 
  private:
   Status pin();
+  bool set_rights() const;  // false sets errno
 
   std::string path_{};  // without links, once it is pinned
   std::unique_ptr<PinnedDirectory> directory_{};
   std::string pinned_path_{};  // the same through `directory_`
   std::string suffix_{};       // of the temporary file, while that exists
+  int fd_ = -1;                // of that file
+  std::optional<struct stat> old_{};
+  bool has_rights_ = false;  // those of the old file
   bool has_foreign_link_ = false;
 };
 

@@ -17,6 +17,7 @@ namespace asio = boost::asio;
 namespace {
 // Handlers that may run before the answers of a turn are written.
 constexpr int kHandlersPerTurn = 64;
+constexpr auto kHandlersTime = std::chrono::milliseconds(100);
 constexpr int64_t kLongestBacklogMs = 250;                // see line_up_the_ready()
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
 // A crowd makes the turns long. A probe must then not wait for many of them, in the kernel's queue or in Asio's.
@@ -291,6 +292,16 @@ void IoThread::look_at_priority_clients() {
     if (const auto member = to_look_at_.back().lock()) member->look_for_input();
 }
 
+// True if more may be ready. Their number alone is no limit: in a flood, an acceptor is both slow and always ready.
+bool IoThread::run_ready_handlers() {
+  const auto end = std::chrono::steady_clock::now() + kHandlersTime;
+  for (int handlers = 1; handlers < kHandlersPerTurn; ++handlers) {
+    if (context_.poll_one() == 0) return false;
+    if (std::chrono::steady_clock::now() > end) break;
+  }
+  return true;
+}
+
 void IoThread::run() {
   name_this_thread(name_);
   current_ = this;
@@ -302,19 +313,18 @@ void IoThread::run() {
       const Waker::Burst burst;
       turn_began_ms_ = TimerWheel::kNever;
       context_.run_one();
-      int handlers = 1;
-      while (handlers < kHandlersPerTurn && context_.poll_one() != 0) ++handlers;
+      const bool is_behind = run_ready_handlers();
       refresh_now();
-      if (handlers < kHandlersPerTurn || !has_line()) kept_up_ms = now_ms_;
+      if (!is_behind || !has_line()) kept_up_ms = now_ms_;
       const bool has_crowd = this->has_crowd();
-      if (now_ms_ - kept_up_ms > kLongestBacklogMs || (has_crowd && handlers == kHandlersPerTurn)) {
-        line_up_the_ready(has_crowd ? now_ms_ + kLineUpCrowdMs : TimerWheel::kNever);
+      if (now_ms_ - kept_up_ms > kLongestBacklogMs || (has_crowd && is_behind)) {
+        line_up_the_ready(now_ms_ + (has_crowd ? kLineUpCrowdMs : kLongestBacklogMs));
         kept_up_ms = now_ms_;
       }
-      const int catch_ups = has_crowd ? kCatchUpsBesideCrowd : handlers == kHandlersPerTurn ? 1 : 0;
+      const int catch_ups = has_crowd ? kCatchUpsBesideCrowd : is_behind ? 1 : 0;
       for (int i = 0; i < catch_ups && when_behind_; ++i) when_behind_();
       run_inbox();
-      if (handlers == kHandlersPerTurn) look_at_priority_clients();
+      if (is_behind) look_at_priority_clients();
       timers_.fire(now_ms_);
     }
     // Short calls need not wait for the lines: neither their answers, nor the threads that they wake.

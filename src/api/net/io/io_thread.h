@@ -142,6 +142,7 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void serve_handshakes();
   void count_hosts_in_handshake();
   void serve_leftovers();
+  bool run_ready_handlers();
   void line_up_the_ready(int64_t until_ms);
   void look_at_priority_clients();
   void end_turn();
