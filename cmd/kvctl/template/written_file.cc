@@ -18,6 +18,7 @@
 #include <fstream>
 #include <set>
 #include <tuple>
+#include <utility>
 
 namespace kv::kvctl {
 namespace {
@@ -177,15 +178,15 @@ Status WrittenFile::write(std::string_view text) {
     if (n < 0 && errno != EINTR) status = file_error(temporary());
     if (n > 0) text.remove_prefix(static_cast<size_t>(n));
   }
-  if (status.ok() && ::fsync(fd) != 0) status = file_error(temporary());
-  // A check could not execute a file that is open for writing. Its name may lead to another file by now.
-  fd_ = ::open(("/proc/self/fd/" + std::to_string(fd)).c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd_ >= 0) ::close(fd);
-  if (fd_ < 0) fd_ = fd;  // without /proc
+  fd_ = fd;
   if (replaces) old_ = old;
   // Root's check reads the file next. No other user may write to it until then.
-  has_rights_ = !replaces || ::geteuid() != 0 || (old.st_uid == 0 && (old.st_mode & (S_IWGRP | S_IWOTH)) == 0);
-  if (status.ok() && has_rights_ && !set_rights()) status = file_error(temporary());
+  const bool gets_rights_now =
+      !replaces || ::geteuid() != 0 || (old.st_uid == 0 && (old.st_mode & (S_IWGRP | S_IWOTH)) == 0);
+  if (status.ok() && gets_rights_now && !set_rights()) status = file_error(temporary());
+  if (status.ok() && ::fsync(fd) != 0) status = file_error(temporary());
+  // A check can't execute a file that is open for writing.
+  if (gets_rights_now) ::close(std::exchange(fd_, -1));
   return status;
 }
 
@@ -199,7 +200,7 @@ bool WrittenFile::set_rights() const {
 }
 
 Status WrittenFile::put_in_place() {
-  if ((!has_rights_ && !set_rights()) || ::fsync(fd_) != 0) return file_error(temporary());
+  if (fd_ >= 0 && (!set_rights() || ::fsync(fd_) != 0)) return file_error(temporary());
   if (::rename((pinned_path_ + suffix_).c_str(), pinned_path_.c_str()) != 0) return file_error(path_);
   suffix_.clear();
   return {};

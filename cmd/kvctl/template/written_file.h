@@ -48,9 +48,8 @@ class WrittenFile {
   std::unique_ptr<PinnedDirectory> directory_{};
   std::string pinned_path_{};  // the same through `directory_`
   std::string suffix_{};       // of the temporary file, while that exists
-  int fd_ = -1;                // of that file
+  int fd_ = -1;                // of that file, until it has the rights of the old one
   std::optional<struct stat> old_{};
-  bool has_rights_ = false;  // those of the old file
   bool has_foreign_link_ = false;
 };
 
