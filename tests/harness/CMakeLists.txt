@@ -1,6 +1,8 @@
 # Linked into every test.
 kvd_library(kv_test_ports SOURCES ports.cc DEPS kv_base)
 target_include_directories(kv_test_ports PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+add_library(kv_test_warm_abseil OBJECT warm_abseil.cc)
+target_link_libraries(kv_test_warm_abseil PRIVATE kvd_options PUBLIC absl::base)
 
 kvd_library(kv_harness SOURCES cluster.cc files.cc process.cc DEPS kv_base kv_proto_grpc kv_test_ports)
 target_include_directories(kv_harness PUBLIC ${CMAKE_SOURCE_DIR}/tests)

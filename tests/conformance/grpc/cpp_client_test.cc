@@ -317,10 +317,9 @@ TEST_F(CppClient, Callers_on_many_threads_and_connections_are_all_answered) {
         SimpleRequest request;
         request.set_response_size(i * 37);
         SimpleResponse response;
-        if ((stub ? *stub : *stub_).UnaryCall(context().get(), request, &response).ok() &&
-            response.payload().body().size() == static_cast<size_t>(i) * 37) {
-          ++good;
-        }
+        const auto status = (stub ? *stub : *stub_).UnaryCall(context().get(), request, &response);
+        ASSERT_TRUE(status.ok()) << status.error_message();
+        if (response.payload().body().size() == static_cast<size_t>(i) * 37) ++good;
       }
     });
   }
