@@ -11,7 +11,6 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/metrics.h"
-#include "base/system/socket_buffers.h"
 #include "base/system/thread.h"
 
 namespace kv {
@@ -80,7 +79,7 @@ void SocketGuard::Ticket::end() {
   if (guard == nullptr) return;
   const Socket was = guard->remove(socket_);
   if (would_keep_output(socket_)) return guard->keep_closed(socket_, was.client);
-  guard->expect(kOrphanBytes * kOrphansPart / 2);  // a wave of closes must be noticed
+  guard->expect_orphan();
   guard->let_go(socket_);
 }
 
@@ -185,10 +184,22 @@ void SocketGuard::expect(size_t bytes) {
   if (credit_bytes_ <= 0) look();
 }
 
+// A wave of closes must be noticed. That needs no look at the other sockets, which costs a system call for each.
+void SocketGuard::expect_orphan() {
+  if (closes_until_count_.fetch_sub(1, std::memory_order_relaxed) <= 1)
+    count_orphans(machine_tcp(), options_.allowance(sockets_));
+}
+
+void SocketGuard::count_orphans(const std::optional<MachineTcp>& machine, size_t allowance) {
+  const size_t most_bytes = allowance / kOrphansPart;
+  has_many_orphans_ = machine && machine->closed_bytes > most_bytes;
+  closes_until_count_ = static_cast<int64_t>(most_bytes / 4 / kOrphanBytes);
+}
+
 size_t SocketGuard::look() {
   const size_t allowance = options_.allowance(sockets_);
   const std::optional<MachineTcp> machine = machine_tcp();
-  has_many_orphans_ = machine && machine->closed_bytes > allowance / kOrphansPart;
+  count_orphans(machine, allowance);
   // A system call for each socket is needed only if the whole machine holds much.
   const size_t throttle_bytes = allowance - allowance / 4;
   size_t bytes = machine ? machine->buffered_bytes : SIZE_MAX;

@@ -30,6 +30,7 @@
 #include "accept/by_origin.h"
 #include "accept/ip_address.h"
 #include "base/keyed_hash.h"
+#include "base/system/socket_buffers.h"
 
 namespace kv {
 
@@ -113,6 +114,9 @@ class SocketGuard {
 
   // The sockets may have grown by `bytes`.
   void expect(size_t bytes);
+  // A socket is about to be closed, and the kernel may keep it.
+  void expect_orphan();
+  void count_orphans(const std::optional<MachineTcp>& machine, size_t allowance);
   // Returns what is left of the allowance. This and the next two need look_mutex_.
   size_t look();
   void throttle(bool is_needed);
@@ -130,6 +134,7 @@ class SocketGuard {
   std::atomic<size_t> sockets_{0};
   std::atomic<uint64_t> last_number_{0};
   std::atomic<int64_t> credit_bytes_{0};  // of growth, until the next look
+  std::atomic<int64_t> closes_until_count_{0};
   std::atomic<bool> throttles_{false};
   std::atomic<bool> has_many_orphans_{false};
 
