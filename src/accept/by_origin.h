@@ -1,6 +1,10 @@
 // Things of many connections, by where those come from. Networks take turns, and so do the hosts of each network. When
 // there are too many things, the busiest host of the busiest network gives one up: one network can't push all others
-// aside, nor one host its neighbours. An IPv6 site (origin.h) that has most of the things gives way first.
+// aside, nor one host its neighbours.
+//
+// A site (origin.h) may be one customer with thousands of networks, or a whole data centre. So every second turn goes
+// by sites, and the others by networks: neither case gets less than half of what is fair. A site that has most of the
+// things gives way first.
 #pragma once
 
 #include <algorithm>
@@ -28,9 +32,16 @@ class ByOrigin {
     uint64_t since = 0;  // when it came or last had a turn, as counted by events_
   };
   using Hosts = RoundRobin<uint64_t, Host>;
+  struct Site {
+    std::list<uint64_t> networks;  // in the order of their turns
+    size_t items = 0;
+  };
+  using Sites = RoundRobin<uint64_t, Site>;
   struct Network {
     Hosts hosts;
     size_t items = 0;
+    typename Sites::At site;
+    std::list<uint64_t>::iterator in_site;
     size_t size() const { return items; }
   };
   using Networks = RoundRobin<uint64_t, Network>;
@@ -55,12 +66,18 @@ class ByOrigin {
   Place add(const Origin& origin, T item) {
     Place place;
     place.network = networks_.find_or_add(origin.network);
-    place.host = place.network->line.hosts.find_or_add(origin.host);
+    Network& network = place.network->line;
+    if (network.items == 0) {
+      network.site = sites_.find_or_add(site_or_network(origin.network));
+      network.in_site = network.site->line.networks.insert(network.site->line.networks.end(), origin.network);
+    }
+    place.host = network.hosts.find_or_add(origin.host);
     Items& items = place.host->line;
     hosts_ += items.empty();
     if (items.empty()) place.host->line.since = ++events_;
     place.item = items.insert(items.end(), std::move(item));
-    ++place.network->line.items;
+    ++network.items;
+    ++network.site->line.items;
     ++size_;
     return place;
   }
@@ -73,26 +90,35 @@ class ByOrigin {
       network.hosts.remove(place.host);
       --hosts_;
     }
-    if (--network.items == 0) networks_.remove(place.network);
+    --network.site->line.items;
+    if (--network.items == 0) {
+      network.site->line.networks.erase(network.in_site);
+      if (network.site->line.items == 0) sites_.remove(network.site);
+      networks_.remove(place.network);
+    }
     --size_;
     return item;
   }
 
   // The oldest item of the host whose turn it is. This and take_next(): call only when there is one.
   const T& next() { return *place_of_next().item; }
-  T take_next() { return take_in_turn(place_of_next()); }
-  // The same among the networks for whose number `may_go` returns true. The others lose their turn.
+  T take_next() {
+    const Place next = place_of_next();
+    goes_by_site_ = !goes_by_site_;
+    return take_in_turn(next);
+  }
+  // The same among the networks for whose number `may_go` returns true. The others lose their turn. It ignores sites.
   template <typename Predicate>
   std::optional<T> take_next_if(Predicate may_go) {
     for (size_t left = networks_.size(); left > 0; --left) {
-      if (may_go(networks_.begin()->name)) return take_next();
+      if (may_go(networks_.begin()->name)) return take_in_turn(first_of(networks_.begin()));
       networks_.move_to_end(networks_.begin());
     }
     return std::nullopt;
   }
   // The same for the host that has waited longest for a turn, whatever its network. It looks at every network.
   T take_of_longest_waiting_host() {
-    Place next = place_of_next();
+    Place next = first_of(networks_.begin());
     for (auto network = networks_.begin(); network != networks_.end(); ++network) {
       const auto host = network->line.hosts.begin();
       if (host->line.since >= next.host->line.since) continue;
@@ -129,7 +155,7 @@ class ByOrigin {
     for (const Place& one : places) remove(one);
   }
 
-  // How many items would be taken before one that a new host of this network adds now.
+  // How many items would be taken before one that a new host of this network adds now. It ignores sites.
   size_t ahead_of_new_host(uint64_t network) {
     const Network* const own = networks_.find(network);
     const size_t turns = own == nullptr ? 0 : own->hosts.size();
@@ -162,7 +188,7 @@ class ByOrigin {
   // of the network that came first.
   const T& oldest_or_own(const Origin& newcomer, size_t many) {
     Network* const own = networks_.find(newcomer.network);
-    if (own == nullptr || own->size() < many) return next();
+    if (own == nullptr || own->size() < many) return *first_of(networks_.begin()).item;
     const Host* const of_host = own->hosts.find(newcomer.host);
     return (of_host != nullptr ? *of_host : own->hosts.begin()->line).front();
   }
@@ -179,6 +205,9 @@ class ByOrigin {
   }
 
  private:
+  // A network without a site counts as one of its own.
+  static uint64_t site_or_network(uint64_t network) { return site_of(network) == 0 ? network : network | 0xffff; }
+
   template <typename Part>
   static size_t size_with_one_more(const Part* part) {
     return 1 + (part == nullptr ? 0 : part->size());
@@ -194,22 +223,30 @@ class ByOrigin {
   }
 
   T take_in_turn(const Place& place) {
+    Network& network = place.network->line;
+    std::list<uint64_t>& of_site = network.site->line.networks;
+    sites_.move_to_end(network.site);
+    of_site.splice(of_site.end(), of_site, network.in_site);
     networks_.move_to_end(place.network);
-    place.network->line.hosts.move_to_end(place.host);
+    network.hosts.move_to_end(place.host);
     place.host->line.since = ++events_;
     return remove(place);
   }
 
+  static Place first_of(typename Networks::At network) {
+    Place first;
+    first.network = network;
+    first.host = network->line.hosts.begin();
+    first.item = first.host->line.begin();
+    return first;
+  }
+
   Place place_of_next() {
-    Place next;
-    next.network = networks_.begin();
-    next.host = next.network->line.hosts.begin();
-    next.item = next.host->line.begin();
-    return next;
+    return first_of(goes_by_site_ ? networks_.find_or_add(sites_.begin()->line.networks.front()) : networks_.begin());
   }
 
   Place place_of_first_to_go(const Origin& newcomer) {
-    Place place = place_of_next();
+    Place place = first_of(networks_.begin());
     if (const std::optional<Place> busier = find_busier_than(newcomer)) {
       place = *busier;
     } else if (of(newcomer) != nullptr) {
@@ -220,28 +257,15 @@ class ByOrigin {
     return place;
   }
 
-  // The site that has most of the items, and more than two; 0: none. By the majority vote of Boyer and Moore.
+  // The site that has most of the items, and more than two; 0: none.
   uint64_t crowded_site() const {
-    uint64_t site = 0;
-    size_t lead = 0;
-    for (const auto& [number, network] : networks_) {
-      if (site_of(number) == site) {
-        lead += network.size();
-      } else if (network.size() > lead) {
-        site = site_of(number);
-        lead = network.size() - lead;
-      } else {
-        lead -= network.size();
-      }
-    }
-    if (site == 0) return 0;
-    size_t items = 0;
-    for (const auto& [number, network] : networks_) items += site_of(number) == site ? network.size() : 0;
-    return items > std::max<size_t>(size_ / 2 + 1, 2) ? site : 0;
+    for (const auto& [number, site] : sites_)
+      if (site.items > std::max<size_t>(size_ / 2 + 1, 2)) return site_of(number);
+    return 0;
   }
 
   std::optional<Place> find_busier_than(const Origin& newcomer) {
-    constexpr size_t kLargePart = 8;    // a crowded site takes places only from networks that have this part of all
+    constexpr size_t kLargePart = 8;  // a crowded site takes places only from networks that have this part of all
     // This machine gets and keeps that part, for its health checks beside its other clients.
     const size_t local_places = std::max<size_t>(size_ / kLargePart, 2);
     if (networks_.empty()) return std::nullopt;
@@ -265,7 +289,9 @@ class ByOrigin {
     return place;
   }
 
+  Sites sites_;
   Networks networks_;
+  bool goes_by_site_ = false;  // the next turn
   uint64_t events_ = 0;
   size_t hosts_ = 0;
   size_t size_ = 0;

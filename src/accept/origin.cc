@@ -4,6 +4,8 @@
 
 #include <cstring>
 
+#include "base/keyed_hash.h"
+
 namespace kv {
 namespace {
 
@@ -24,6 +26,12 @@ Origin origin_of_ipv4(uint32_t address) { return {uint64_t{1} << 24 | address >>
 bool Origin::is_loopback() const { return network >> 16 == (uint64_t{1} << 8 | kIpv4Loopback) || is_localhost(); }
 
 bool Origin::is_localhost() const { return *this == origin_of_ipv4(INADDR_LOOPBACK) || *this == Origin{0, 1}; }
+
+Origin origin_of_user(uint64_t user, const Origin& origin) {
+  if (user == 0) return origin;
+  constexpr uint64_t kMulticast = uint64_t{0xff} << 56;  // no connection comes from there
+  return {kMulticast | keyed_hash(user) << 16 | (keyed_hash(origin.network) & 0xffff), origin.host};
+}
 
 Origin origin_of(const sockaddr& address) {
   if (address.sa_family == AF_INET) {

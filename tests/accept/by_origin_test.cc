@@ -3,7 +3,9 @@
 #include <arpa/inet.h>
 #include <gtest/gtest.h>
 
+#include <array>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "accept/recent_origins.h"
@@ -126,6 +128,41 @@ TEST(ByOrigin, A_site_with_most_items_gives_way_though_each_has_its_own_network)
   EXPECT_EQ(things.take_from_busier_than(origin_of_text("192.0.2.1")), 1);
   for (int i = 0; i < 30; ++i) things.add(honest, -1);
   EXPECT_EQ(things.take_from_busier_than(of_crowd(100)), -1) << "the crowd may be the honest ones";
+}
+
+// How many of the next 100 turns each of two kinds gets, if every item lines up again after its turn.
+std::array<int, 2> turns_of(const std::array<std::vector<Origin>, 2>& kinds) {
+  ByOrigin<std::pair<size_t, Origin>> things;
+  for (const size_t kind : {0, 1})
+    for (const Origin& origin : kinds[kind]) things.add(origin, {kind, origin});
+  std::array<int, 2> turns{};
+  for (int i = 0; i < 100; ++i) {
+    const auto next = things.take_next();
+    ++turns[next.first];
+    things.add(next.second, next);
+  }
+  return turns;
+}
+
+std::vector<Origin> networks(int count, const std::string& before, const std::string& after) {
+  std::vector<Origin> all;
+  for (int i = 0; i < count; ++i) all.push_back(origin_of_text(before + std::to_string(i) + after));
+  return all;
+}
+
+TEST(ByOrigin, A_site_with_thousands_of_networks_leaves_turns_to_others) {
+  for (const char* other : {"2001:db8:1::1", "192.0.2.1"})
+    EXPECT_GE(turns_of({networks(3000, "2001:db8:0:", "::1"), {origin_of_text(other)}})[1], 49) << other;
+}
+
+TEST(ByOrigin, A_site_of_honest_networks_keeps_half_of_its_share_beside_a_crowd) {
+  EXPECT_GE(turns_of({networks(20, "10.0.", ".1"), networks(20, "2001:db8:0:", "::1")})[1], 20);
+}
+
+TEST(ByOrigin, The_networks_of_a_user_count_as_one_site) {
+  std::vector<Origin> many = networks(250, "10.0.", ".1");
+  for (Origin& origin : many) origin = origin_of_user(1, origin);
+  EXPECT_GE(turns_of({many, {origin_of_user(2, origin_of_text("10.0.7.1"))}})[1], 49);
 }
 
 TEST(ByOrigin, This_machine_gets_and_keeps_an_eighth_of_the_places_in_any_crowd) {

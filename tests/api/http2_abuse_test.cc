@@ -108,7 +108,7 @@ TEST(ParseThread, A_user_waits_for_one_request_of_strangers_however_many_connect
   began.get_future().wait();
   for (uint64_t connection = 2; connection < 6; ++connection) ASSERT_TRUE(parser.push({connection, {}}, slow('s')));
   ASSERT_TRUE(parser.push({.connection = 6, .origin = {.network = 1}}, slow('n')));
-  for (int i = 0; i < 2; ++i) ASSERT_TRUE(parser.push({7, {}, /*is_user=*/true}, slow('u')));
+  for (int i = 0; i < 2; ++i) ASSERT_TRUE(parser.push({7, {}, /*user=*/1}, slow('u')));
   const auto held = std::make_shared<int>();
   parser.drop(9, parser.push({9, {}}, [held, work = slow('d')] { work(); }));
   EXPECT_EQ(held.use_count(), 1) << "dropped work is destroyed at once";
@@ -122,11 +122,11 @@ TEST(ParseThread, Costly_work_of_many_networks_lets_other_work_pass) {
   api::ParseThread parser;
   std::promise<void> filled, over;
   std::string order;
-  ASSERT_TRUE(parser.push({1, {}, false, /*is_costly=*/true}, [&] { filled.get_future().wait(); }));
+  ASSERT_TRUE(parser.push({1, {}, 0, /*is_costly=*/true}, [&] { filled.get_future().wait(); }));
   for (uint64_t network = 2; network < 6; ++network)
-    ASSERT_TRUE(parser.push({network, {.network = network}, false, /*is_costly=*/true}, [&] { order += 'c'; }));
-  parser.drop(2, parser.push({2, {.network = 2}, false, /*is_costly=*/true}, [&] { order += 'd'; }));
-  ASSERT_TRUE(parser.push({6, {.network = 6}, false, /*is_costly=*/true}, [&] { over.set_value(); }));
+    ASSERT_TRUE(parser.push({network, {.network = network}, 0, /*is_costly=*/true}, [&] { order += 'c'; }));
+  parser.drop(2, parser.push({2, {.network = 2}, 0, /*is_costly=*/true}, [&] { order += 'd'; }));
+  ASSERT_TRUE(parser.push({6, {.network = 6}, 0, /*is_costly=*/true}, [&] { over.set_value(); }));
   ASSERT_TRUE(parser.push({5, {.network = 5}}, [&] { order += 's'; }));
   filled.set_value();
   over.get_future().wait();

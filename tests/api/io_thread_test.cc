@@ -160,7 +160,7 @@ TEST(IoThread, The_cheap_members_of_a_network_share_one_turn) {
 TEST(IoThread, A_user_does_not_wait_for_the_networks_of_strangers) {
   struct BusyUser final : BusyMember {
     using BusyMember::BusyMember;
-    bool has_user() const override { return true; }
+    uint64_t user() const override { return 1; }
   };
   constexpr uint64_t kUsersNetwork = 100;
   std::vector<uint64_t> served;  // on the thread
@@ -180,6 +180,67 @@ TEST(IoThread, A_user_does_not_wait_for_the_networks_of_strangers) {
   enough.get_future().wait();
   thread->stop();
   EXPECT_GE(std::count(served.begin(), served.end(), kUsersNetwork), 5);
+}
+
+TEST(IoThread, A_user_does_not_wait_for_the_networks_of_another_user) {
+  constexpr uint64_t kNetworks = 1000;  // the last one is the other user's
+  struct BusyUser final : BusyMember {
+    using BusyMember::BusyMember;
+    uint64_t user() const override { return origin().network == kNetworks ? 1 : 2; }
+  };
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->start();
+  thread->post([&] {
+    for (uint64_t network = 1; network <= kNetworks; ++network) {
+      const auto member = std::make_shared<BusyUser>(*thread, Origin{network, 1}, served);
+      thread->adopt(member);
+      thread->line_up(*member);
+    }
+  });
+  std::promise<void> enough;
+  const std::function<void()> look = [&] { served.size() < 40 ? thread->post(look) : enough.set_value(); };
+  thread->post(look);
+  enough.get_future().wait();
+  thread->stop();
+  EXPECT_GE(std::count(served.begin(), served.end(), kNetworks), 5);
+}
+
+TEST(TurnDebt, A_connection_is_light_after_a_short_turn_and_until_a_long_one) {
+  using std::chrono::microseconds;
+  TurnDebt debt;
+  EXPECT_FALSE(debt.is_light());
+  debt.charge(microseconds(20));
+  EXPECT_TRUE(debt.is_light());
+  debt.charge(std::chrono::seconds(1));
+  int turns = 0;
+  for (; !debt.is_light(); ++turns) debt.charge(microseconds(20));
+  EXPECT_GE(turns, 10);
+  EXPECT_LE(turns, 30);
+}
+
+TEST(IoThread, A_light_member_does_not_wait_for_the_busy_ones_of_its_host) {
+  constexpr size_t kBusy = 500;
+  struct Charged final : BusyMember {
+    using BusyMember::BusyMember;
+    TurnDebt* debt() const override { return &own; }
+    void go_on() override { instead ? instead() : BusyMember::go_on(); }
+    mutable TurnDebt own;
+    std::function<void()> instead;
+  };
+  std::vector<uint64_t> served;  // on the thread
+  std::promise<size_t> turns_before;
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  thread->start();
+  thread->post([&] {
+    const auto light = std::make_shared<Charged>(*thread, Origin{1, 1}, served);
+    light->instead = [&] { turns_before.set_value(served.size()); };
+    thread->charge(*light, [] {});
+    for (size_t i = 0; i < kBusy; ++i) thread->line_up(*std::make_shared<Charged>(*thread, Origin{1, 1}, served));
+    thread->line_up(*light);
+  });
+  EXPECT_LE(turns_before.get_future().get(), 2U);
+  thread->stop();
 }
 
 TEST(IoThread, Members_that_are_woken_together_write_in_turns) {
@@ -300,7 +361,7 @@ class QuietMember final : public TurnMember {
   std::optional<int64_t> idle_since_ms() const override { return idle_since_ms_; }
   const Origin& origin() const override { return origin_; }
 
-  bool has_user() const override { return logged_in; }
+  uint64_t user() const override { return logged_in ? 1 : 0; }
   bool has_priority() const override { return origin_ == kPriorityClient; }
 
   bool gone = false;
@@ -337,6 +398,35 @@ TEST(IoThread, A_slow_handler_that_is_always_ready_does_not_stop_the_lines) {
   ended.get_future().wait();
   thread->stop();
   EXPECT_LT(most, 30U);  // a loaded machine only makes them fewer
+}
+
+TEST(IoThread, The_lines_get_more_time_when_other_work_makes_the_turns_long) {
+  struct Timed final : BusyMember {
+    using BusyMember::BusyMember;
+    void go_on() override {
+      const auto began = steady_clock::now();
+      BusyMember::go_on();
+      time += steady_clock::now() - began;
+    }
+    steady_clock::duration time{};
+  };
+  std::vector<uint64_t> served;  // on the thread
+  const auto thread = std::make_shared<IoThread>("test", nullptr);
+  const auto member = std::make_shared<Timed>(*thread, Origin{1, 1}, served);
+  std::promise<void> ended;
+  std::function<void(int)> admit = [&](int left) {
+    if (left == 0) return ended.set_value();
+    std::this_thread::sleep_for(milliseconds(200));
+    thread->post([&admit, left] { admit(left - 1); });
+  };
+  thread->start();
+  thread->post([&] {
+    thread->line_up(*member);
+    admit(5);
+  });
+  ended.get_future().wait();
+  thread->stop();
+  EXPECT_GT(member->time, milliseconds(250));  // about 500
 }
 
 TEST(IoThread, Priority_clients_do_not_wait_for_a_backlog_of_Asio) {

@@ -7,6 +7,7 @@
 
 #include "api/net/http1_session.h"
 #include "api/net/http2_session.h"
+#include "api/net/io/work_line.h"
 #include "api/net/relief.h"
 #include "api/net/wire/probe.h"
 #include "base/free_memory.h"
@@ -110,7 +111,7 @@ void Connection::on_readable() {
   // A step of a TLS handshake costs as much as hundreds of small requests, so networks take turns.
   if (handshaking_) return thread_.line_up_handshake(*this, host_class_);
   // So they do when many connections have had work for this turn already.
-  if (!thread_.turn_is_spent()) return read_some();
+  if (!thread_.turn_is_spent()) return thread_.charge(*this, [this] { read_some(); });
   if (!read_probe()) thread_.line_up(*this);
 }
 
@@ -128,6 +129,10 @@ bool Connection::read_probe() {
   count_memory();
   wait_readable();
   return true;
+}
+
+std::shared_ptr<WorkLine> Connection::make_work_line() {
+  return std::make_shared<WorkLine>(thread_, origin_, client_, debt_);
 }
 
 void Connection::resume_reading() { wait_readable(); }

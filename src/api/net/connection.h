@@ -36,6 +36,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   void abandon_saying(std::string_view why);
   int64_t opened_ms() const { return opened_ms_; }
   const Origin& origin() const override { return origin_; }
+  TurnDebt* debt() const override { return debt_.get(); }
   std::optional<int64_t> idle_since_ms() const override {
     if (!unread_.empty()) return std::nullopt;
     // A connection whose protocol is not known yet has no request either.
@@ -60,9 +61,8 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
     const size_t held = held_bytes();
     return state_ == State::kTalking ? held - std::min(held, session_->passing_bytes()) : held;
   }
-  bool has_user() const override { return client_->has_user(); }
   bool has_priority() const override { return client_->has_priority; }
-  uint64_t user() const { return client_->user.load(std::memory_order_relaxed); }
+  uint64_t user() const override { return client_->user.load(std::memory_order_relaxed); }
   bool is_probing() const override {
     return client_->probes.load(std::memory_order_relaxed) && state_ == State::kTalking && !blocked_ &&
            !session_->idle();
@@ -89,6 +89,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   IoThread& thread() override { return thread_; }
   uint64_t number() const override { return number_; }
   const std::shared_ptr<ClientRecord>& client() const override { return client_; }
+  std::shared_ptr<WorkLine> make_work_line() override;
   bool secure() const override { return socket_->secure(); }
   bool has_certificate() const override { return socket_->has_certificate(); }
   const std::optional<std::string>& certificate_user() const override { return certificate_user_; }
@@ -126,6 +127,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   const uint64_t number_;
   const Origin origin_;
   const std::shared_ptr<ClientRecord> client_ = std::make_shared<ClientRecord>();
+  const std::shared_ptr<TurnDebt> debt_ = std::make_shared<TurnDebt>();
   const std::unique_ptr<Socket> socket_;
   std::unique_ptr<Session> session_;
   State state_ = State::kSniffing;

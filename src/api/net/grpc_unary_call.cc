@@ -143,10 +143,10 @@ void GrpcUnaryCall::read_request() {
 
 void GrpcUnaryCall::read_apart(bool is_costly) {
   const size_t max_fields = is_costly ? SIZE_MAX : ParseThread::kCostlyFields;
-  parse_ticket_ = parser_.push({connection, session()->origin(), client->has_user(), is_costly},
-                               [self = shared_from_this(), max_fields] {
-                                 if (!self->cancelled()) self->read_now(max_fields);
-                               });
+  parse_ticket_ =
+      parser_.push({connection, session()->origin(), client->user, is_costly}, [self = shared_from_this(), max_fields] {
+        if (!self->cancelled()) self->read_now(max_fields);
+      });
   if (parse_ticket_ == 0) refuse(server::errors::stopped());
 }
 

@@ -140,8 +140,7 @@ class Http1Session final : public Session, private Timer {
   const std::shared_ptr<ServerCore> core_;
   SessionHost& host_;
   MemoryAccount memory_;
-  const std::shared_ptr<WorkLine> work_line_ =
-      std::make_shared<WorkLine>(host_.thread(), host_.origin(), host_.client());
+  const std::shared_ptr<WorkLine> work_line_ = host_.make_work_line();
 
   std::string input_;
   BacklogTimer backlog_timer_{*this};

@@ -187,7 +187,7 @@ void NgHttp2Session::disconnected() {
 }
 
 const std::shared_ptr<WorkLine>& NgHttp2Session::work_line() {
-  if (!work_line_) work_line_ = std::make_shared<WorkLine>(thread(), origin(), client());
+  if (!work_line_) work_line_ = host_.make_work_line();
   return work_line_;
 }
 

@@ -259,8 +259,7 @@ bool OpenExchange::tell_of_stop() {
 }
 
 void OpenExchange::read_apart(absl::AnyInvocable<void()> work) {
-  parse_ticket_ =
-      core_->parser.push({request_->connection, request_->origin, request_->client->has_user()}, std::move(work));
+  parse_ticket_ = core_->parser.push({request_->connection, request_->origin, request_->client->user}, std::move(work));
 }
 
 void OpenExchange::room_again() {

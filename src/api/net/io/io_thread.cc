@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/stopwatch.h"
 #include "base/system/memory_brake.h"
 #include "base/system/prefetch.h"
 #include "base/system/thread.h"
@@ -20,6 +21,7 @@ constexpr int kHandlersPerTurn = 64;
 constexpr auto kHandlersTime = std::chrono::milliseconds(100);
 constexpr int64_t kLongestBacklogMs = 250;                // see line_up_the_ready()
 constexpr auto kLineTime = std::chrono::milliseconds(4);  // of each turn, for members with much to do
+constexpr int64_t kLongestLinesMs = 100;                  // see time_for_each_line()
 // A crowd makes the turns long. A probe must then not wait for many of them, in the kernel's queue or in Asio's.
 constexpr size_t kHostsOfCrowd = 64;
 constexpr int64_t kLineUpCrowdMs = 8;  // of each turn
@@ -133,10 +135,11 @@ void IoThread::mark_dirty(TurnMember& member) {
   dirty_.push_back(member.shared_from_this());
 }
 
-void IoThread::join(Line& line, TurnMember& member) {
+void IoThread::join(Line& line, TurnMember& member, const Origin& origin) {
   if (member.line_ != nullptr || member.released_) return;
   member.line_ = &line;
-  member.place_ = line.add(member.origin(), member.shared_from_this());
+  member.origin_in_line_ = origin;
+  member.place_ = line.add(member.origin_in_line_, member.shared_from_this());
 }
 
 void IoThread::give_turn(const std::shared_ptr<TurnMember>& member) {
@@ -163,11 +166,24 @@ IoThread::Lane IoThread::lane_of(const TurnMember& member) const {
 }
 
 void IoThread::line_up(TurnMember& member) {
-  if (!member.in_line()) join(lines_[lane_of(member)], member);
+  if (member.in_line()) return;
+  Origin origin = origin_of_user(member.user(), member.origin());
+  if (const TurnDebt* const debt = member.debt(); debt != nullptr && debt->is_light()) origin.host = ~origin.host;
+  join(lines_[lane_of(member)], member, origin);
+}
+
+// The clock would blame the member for the machine's load. CPU time costs system calls, so it needs a reason.
+void IoThread::charge(TurnMember& member, absl::FunctionRef<void()> turn) {
+  TurnDebt* const debt = member.debt();
+  if (debt == nullptr) return turn();
+  const bool is_measured = has_line();
+  const auto began = is_measured ? thread_cpu_time() : TurnDebt::Duration();
+  turn();
+  debt->charge(is_measured ? thread_cpu_time() - began : TurnDebt::Duration());
 }
 
 void IoThread::line_up_handshake(TurnMember& member, HostClass host_class) {
-  join(handshake_lines_[host_class], member);
+  join(handshake_lines_[host_class], member, member.origin());
   count_hosts_in_handshake();
 }
 
@@ -208,16 +224,16 @@ void IoThread::serve_handshakes() {
 
 // A host waits for the other hosts of its network, and before each of them for all other networks. So that these do not
 // multiply, a long turn of a network is followed by one for the host that has waited longest.
-void IoThread::serve(Line& line, bool& longest_waiting_is_next) {
+void IoThread::serve(Line& line, std::chrono::milliseconds time, bool& longest_waiting_is_next) {
   if (line.empty()) return;
   auto now = std::chrono::steady_clock::now();
-  const auto end = now + kLineTime;
+  const auto end = now + time;
   do {
     const auto network_end = now + kNetworkTime;
     std::optional member = longest_waiting_is_next ? line.take_of_longest_waiting_host() : line.take_next();
     while (member) {
-      const Origin origin = (*member)->origin();
-      give_turn(*member);
+      const Origin origin = (*member)->origin_in_line_;
+      charge(**member, [&] { give_turn(*member); });
       now = std::chrono::steady_clock::now();
       member = now < network_end ? line.take_more_of(origin) : std::nullopt;
     }
@@ -225,12 +241,20 @@ void IoThread::serve(Line& line, bool& longest_waiting_is_next) {
   } while (!line.empty() && now < end);
 }
 
-void IoThread::serve_lines() {
+// In a flood of connections, accepting makes a turn last a quarter of a second. With a fixed time for the lines, the
+// thread would do nothing else: the receive livelock of Mogul and Ramakrishnan (1997).
+std::chrono::milliseconds IoThread::time_for_each_line(int64_t turn_ms) const {
+  const int64_t lines = std::ranges::count(lines_, false, &Line::empty);
+  return std::max(kLineTime, std::chrono::milliseconds(std::min(turn_ms / 2, kLongestLinesMs) / std::max(lines, 1L)));
+}
+
+void IoThread::serve_lines(int64_t turn_ms) {
   // Other threads may keep the brake on.
   is_braked_ = MemoryBrake::global().is_on() && now_ms_ - unbraked_ms_ < MemoryBrake::kLongestPause.count();
   if (is_braked_) return;
   unbraked_ms_ = now_ms_;
-  for (size_t lane = 0; lane < kLanes; ++lane) serve(lines_[lane], longest_waiting_is_next_[lane]);
+  const auto time = time_for_each_line(turn_ms);
+  for (size_t lane = 0; lane < kLanes; ++lane) serve(lines_[lane], time, longest_waiting_is_next_[lane]);
   serve_handshakes();
 }
 
@@ -308,11 +332,14 @@ void IoThread::run() {
   const auto guard = asio::make_work_guard(context_);
   int64_t kept_up_ms = now_ms_;  // when Asio last had no backlog, or the turns were short
   while (!stopping_) {
+    int64_t woke_ms = 0;
     {
       // No wake-up is held back while this thread sleeps: it sleeps only before the first handler.
       const Waker::Burst burst;
       turn_began_ms_ = TimerWheel::kNever;
       context_.run_one();
+      refresh_now();
+      woke_ms = now_ms_;
       const bool is_behind = run_ready_handlers();
       refresh_now();
       if (!is_behind || !has_line()) kept_up_ms = now_ms_;
@@ -331,7 +358,7 @@ void IoThread::run() {
     if (has_line()) end_turn();
     {
       const Waker::Burst burst;
-      serve_lines();
+      serve_lines(has_line() ? Clock::system().monotonic_ms() - woke_ms : 0);
       serve_leftovers();
       if (in_each_turn_) in_each_turn_();
     }

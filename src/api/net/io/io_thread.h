@@ -5,6 +5,7 @@
 #pragma once
 
 #include <absl/functional/any_invocable.h>
+#include <absl/functional/function_ref.h>
 
 #include <array>
 #include <boost/asio/io_context.hpp>
@@ -99,7 +100,10 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   // been served, for a few milliseconds in each turn, and their networks take turns. So a member that has little to do
   // never waits for long, however many others have much. Users have a line of their own, because a stranger may have
   // thousands of networks. So have priority clients and, beside a crowd, the regulars and the server's own machine.
+  // Within a line, each user counts as a site (accept/by_origin.h), and the light members of a host as a further host.
   void line_up(TurnMember& member);
+  // Runs work of `member` that has not waited in a line, and charges it like a turn.
+  void charge(TurnMember& member, absl::FunctionRef<void()> turn);
   // For the work of calls whose client has left. They have no connection to wait in line with, and thousands may be
   // woken together. The work runs now if the slice has time left, and otherwise for a millisecond in each turn.
   void run_when_free(Work work);
@@ -131,13 +135,14 @@ class IoThread : public std::enable_shared_from_this<IoThread> {
   void run_inbox();
   void wake_for_inbox();
   using Line = TurnMember::Line;
-  static void join(Line& line, TurnMember& member);
+  static void join(Line& line, TurnMember& member, const Origin& origin);
   static void give_turn(const std::shared_ptr<TurnMember>& member);  // that was taken from its line
-  void serve_lines();
+  std::chrono::milliseconds time_for_each_line(int64_t turn_ms) const;
+  void serve_lines(int64_t turn_ms);  // how long this turn has taken so far
   enum Lane : uint8_t { kPriority, kLocal, kUsers, kRegulars, kOthers, kLanes };
   Lane lane_of(const TurnMember& member) const;
   size_t hosts_in_line() const;
-  void serve(Line& line, bool& longest_waiting_is_next);
+  void serve(Line& line, std::chrono::milliseconds time, bool& longest_waiting_is_next);
   bool has_handshakes() const { return handshake_lines_.items() > 0; }
   void serve_handshakes();
   void count_hosts_in_handshake();

@@ -31,8 +31,8 @@ uint64_t ParseThread::push(const Caller& caller, Work work) {
   const auto [found, is_new] = waiting_.try_emplace({caller.connection, caller.is_costly});
   Line& line = found->second;
   if (is_new) {
-    line.kind = static_cast<Kind>((caller.is_costly ? kCostlyStrangers : kStrangers) + caller.is_user);
-    line.place = turns_[line.kind].add(caller.origin, caller);
+    line.kind = static_cast<Kind>((caller.is_costly ? kCostlyStrangers : kStrangers) + (caller.user != 0));
+    line_up(line, caller);
   }
   line.work.emplace(++last_ticket_, std::move(work));
   changed_.notify_one();
@@ -92,8 +92,12 @@ void ParseThread::take_turn(const Caller& caller, std::unique_lock<std::mutex>& 
   if (line.work.empty()) {
     waiting_.erase({caller.connection, caller.is_costly});
   } else {
-    line.place = turns_[line.kind].add(caller.origin, caller);
+    line_up(line, caller);
   }
+}
+
+void ParseThread::line_up(Line& line, const Caller& caller) {
+  line.place = turns_[line.kind].add(origin_of_user(caller.user, caller.origin), caller);
 }
 
 void ParseThread::stop() {

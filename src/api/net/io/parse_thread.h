@@ -1,8 +1,8 @@
 // Parses large requests on its own thread. A transaction of a megabyte of empty operations takes 35 MB and a quarter of
 // a second to parse: the I/O threads must not wait for that, and no two requests may take that memory at the same time.
 //
-// Connections take turns, by their networks and hosts. Those that have proved a user get every second turn. A turn is
-// one long request, or as many short ones as fit into a millisecond.
+// Connections take turns, by their users, networks and hosts. Those that have proved a user get every second turn. A
+// turn is one long request, or as many short ones as fit into a millisecond.
 //
 // A kilobyte of gzip can hold such a transaction. So requests with very many fields wait in lines of their own, which
 // get half of the time at most while others wait.
@@ -42,7 +42,7 @@ class ParseThread {
   struct Caller {
     uint64_t connection = 0;
     Origin origin;
-    bool is_user = false;
+    uint64_t user = 0;       // as in ClientRecord
     bool is_costly = false;  // such work keeps no order with the other work of its connection
   };
 
@@ -71,6 +71,7 @@ class ParseThread {
   using Lines = std::map<std::pair<uint64_t, bool>, Line>;  // by connection, and whether the work is costly
 
   void run();
+  void line_up(Line& line, const Caller& caller);
   void take_turn(const Caller& caller, std::unique_lock<std::mutex>& lock);
 
   std::mutex mutex_;  // guards all below

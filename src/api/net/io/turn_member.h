@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "accept/by_origin.h"
+#include "api/net/io/turn_debt.h"
 
 namespace kv::api {
 
@@ -23,14 +24,17 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   virtual void abandon() = 0;
   // Since when it has been idle, by IoThread::now_ms(); nullopt while it is in use. On the thread.
   virtual std::optional<int64_t> idle_since_ms() const { return std::nullopt; }
-  // Whether a call on it has proved a user. On the thread.
-  virtual bool has_user() const { return false; }
+  // The user that a call on it has proved, as in ClientRecord. On the thread.
+  virtual uint64_t user() const { return 0; }
+  bool has_user() const { return user() != 0; }
   // Whether it comes from one of --priority-clients. Never changes.
   virtual bool has_priority() const { return false; }
   // Whether all that it has to do is a health check (wire/probe.h). That writes without a turn. On the thread.
   virtual bool is_probing() const { return false; }
   // Where it comes from. Never changes.
   virtual const Origin& origin() const = 0;
+  // What its turns are charged to. Null: it never counts as light. Never changes.
+  virtual TurnDebt* debt() const { return nullptr; }
 
  protected:
   bool in_line() const { return line_ != nullptr; }
@@ -42,6 +46,7 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   bool released_ = false;
   Line* line_ = nullptr;  // in which it waits, at place_
   Line::Place place_;
+  Origin origin_in_line_;
 };
 
 }  // namespace kv::api

@@ -18,7 +18,8 @@ struct WorkLine::Call {
 
 class WorkLine::Backlog final : public TurnMember {
  public:
-  explicit Backlog(const WorkLine& line) : thread_(*line.thread_), origin_(line.origin_), client_(line.client_) {}
+  explicit Backlog(const WorkLine& line)
+      : thread_(*line.thread_), origin_(line.origin_), client_(line.client_), debt_(line.debt_) {}
 
   // The work may own its call.
   ~Backlog() override {
@@ -46,13 +47,15 @@ class WorkLine::Backlog final : public TurnMember {
   void end_of_turn() override {}
   void abandon() override {}
   const Origin& origin() const override { return origin_; }
+  TurnDebt* debt() const override { return debt_.get(); }
   bool has_priority() const override { return client_ && client_->has_priority; }
-  bool has_user() const override { return client_ && client_->has_user(); }
+  uint64_t user() const override { return client_ ? client_->user.load(std::memory_order_relaxed) : 0; }
 
  private:
   IoThread& thread_;
   const Origin origin_;
   const std::shared_ptr<const ClientRecord> client_;
+  const std::shared_ptr<TurnDebt> debt_;
   std::deque<std::shared_ptr<Call>> turns_;  // one for each piece of work
 };
 

@@ -12,9 +12,11 @@ namespace kv::api {
 
 class WorkLine {
  public:
-  // The work of a client that has proved a user waits in the users' line, like its connection. `client` may be null.
-  WorkLine(IoThread& thread, const Origin& origin, std::shared_ptr<const ClientRecord> client)
-      : thread_(thread.shared_from_this()), origin_(origin), client_(std::move(client)) {}
+  // The work of a client that has proved a user waits in the users' line, like its connection. It is charged to the
+  // connection's `debt`. Both pointers may be null.
+  WorkLine(IoThread& thread, const Origin& origin, std::shared_ptr<const ClientRecord> client,
+           std::shared_ptr<TurnDebt> debt = nullptr)
+      : thread_(thread.shared_from_this()), origin_(origin), client_(std::move(client)), debt_(std::move(debt)) {}
 
  private:
   friend class CallLine;
@@ -25,6 +27,7 @@ class WorkLine {
   const std::shared_ptr<IoThread> thread_;
   const Origin origin_;
   const std::shared_ptr<const ClientRecord> client_;
+  const std::shared_ptr<TurnDebt> debt_;
   std::weak_ptr<Backlog> backlog_;  // owned by the thread's line: its work may own this object
 };
 

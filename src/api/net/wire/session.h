@@ -16,6 +16,7 @@
 namespace kv::api {
 
 class IoThread;
+class WorkLine;
 
 // What a session asks of its connection. Lives longer than the session.
 class SessionHost {
@@ -27,6 +28,8 @@ class SessionHost {
   // See CallContext::connection and client.
   virtual uint64_t number() const = 0;
   virtual const std::shared_ptr<ClientRecord>& client() const = 0;
+  // For the work that other threads have for this connection.
+  virtual std::shared_ptr<WorkLine> make_work_line() = 0;
   // See Socket.
   virtual bool secure() const = 0;
   virtual bool has_certificate() const = 0;
