@@ -1,7 +1,6 @@
 #include "base/log.h"
 
 #include <spdlog/sinks/basic_file_sink.h>
-#include <spdlog/sinks/rotating_file_sink.h>
 #include <spdlog/sinks/stdout_sinks.h>
 #include <spdlog/spdlog.h>
 
@@ -9,6 +8,7 @@
 #include <cstdio>
 #include <memory>
 
+#include "base/log_rotation.h"
 #include "base/log_writer.h"
 #include "base/metrics.h"
 #include "base/url.h"
@@ -158,8 +158,7 @@ Status set_log_files(const LogFiles& files) {
         if (files.max_bytes == 0) {
           sinks.push_back(std::make_shared<spdlog::sinks::basic_file_sink_mt>(output));
         } else {
-          sinks.push_back(
-              std::make_shared<spdlog::sinks::rotating_file_sink_mt>(output, files.max_bytes, files.old_files));
+          sinks.push_back(make_rotating_sink(output, files.max_bytes, files.old_files));
         }
       } catch (const spdlog::spdlog_ex& e) {
         return {Code::kInternal, "can't log to " + output + ": " + e.what()};

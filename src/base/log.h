@@ -43,7 +43,7 @@ bool log_enabled(LogLevel level);
 struct LogFiles {
   std::vector<std::string> outputs;  // none: stderr
   size_t max_bytes = 0;              // a longer file is renamed with a number, and a new one begins; 0: never
-  size_t old_files = 0;              // this many of the renamed files are kept
+  size_t old_files = 0;              // this many of the renamed files are kept, at least 1
 };
 // Must be called before another thread logs anything. Internal when a file can't be opened; then nothing has changed.
 Status set_log_files(const LogFiles& files);
@@ -59,15 +59,11 @@ void log_write(LogLevel level, std::string_view message, LogFields fields);
 inline void log_debug(std::string_view message, LogFields fields = {}) {
   if (log_enabled(LogLevel::kDebug)) log_write(LogLevel::kDebug, message, fields);
 }
-inline void log_info(std::string_view message, LogFields fields = {}) {
-  log_write(LogLevel::kInfo, message, fields);
-}
+inline void log_info(std::string_view message, LogFields fields = {}) { log_write(LogLevel::kInfo, message, fields); }
 inline void log_warning(std::string_view message, LogFields fields = {}) {
   log_write(LogLevel::kWarning, message, fields);
 }
-inline void log_error(std::string_view message, LogFields fields = {}) {
-  log_write(LogLevel::kError, message, fields);
-}
+inline void log_error(std::string_view message, LogFields fields = {}) { log_write(LogLevel::kError, message, fields); }
 
 // At most sixteen hexadecimal digits, as etcd prints member and cluster ids.
 std::string hex_id(uint64_t id);

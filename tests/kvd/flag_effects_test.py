@@ -183,6 +183,20 @@ class FlagEffects(unittest.TestCase):
         self.assertIn("starting kvd", files.pop("kvd.log"))
         self.assertEqual({"kvd.1.log": "c", "kvd.2.log": "b"}, {name: text[-1] for name, text in files.items()})
 
+    def test_a_full_log_file_takes_the_lines_until_it_can_be_rotated(self):
+        place = self.directory / "logs"
+        (obstacle := place / "kvd.1.log").mkdir(parents=True)
+        (obstacle / "file").touch()
+        (log := place / "kvd.log").write_text("x" * ((1 << 20) - 10))
+        member = self.member("m", f"--log-outputs={log}", "--enable-log-rotation",
+                             '--log-rotation-config-json={"maxsize": 1, "maxbackups": 1}')
+        until(member.serves)
+        self.assertRegex(log.read_text()[(1 << 20) - 11:], "^x.*starting kvd")
+        self.assertIn("can't rename", member.log())
+        obstacle.rename(place / "away")
+        until(lambda: member.call("/v3/maintenance/defragment", {}, 60) is not None and obstacle.is_file(), what="a rotation")
+        self.assertIn("starting kvd", obstacle.read_text())
+
 
 if __name__ == "__main__":
     unittest.main()
