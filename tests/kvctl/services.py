@@ -192,6 +192,13 @@ def templates(kvctl, folder):
     refused = kvctl.piped("template", "--once", "--check", "! grep bad {}", f"{source}:{target}:echo ran")
     check("a file that the check refuses is not used", refused.returncode == 1 and open(target).read() == "a=1\n" and
           "is left as it was" in refused.stderr, refused)
+    seen = kvctl.piped("template", "--once", "--check", f"! grep bad {folder}/a.* && test ! -f {{}}", f"{source}:{target}")
+    check("nor does a pattern find it meanwhile", seen.returncode == 1 and seen.stdout == "", seen)
+    with open(sparse := os.path.join(folder, "sparse"), "wb") as file:
+        file.truncate(1 << 31)
+    check("a huge template is refused", "larger than 16 MiB" in kvctl.piped("template", sparse).stderr)
+    done = kvctl.piped("template", "--once", f"{source}:{sparse}:grep VmHWM /proc/$PPID/status")
+    check("a huge old file is not read", int(done.stdout.split()[1]) < 500_000 and os.path.getsize(sparse) < 100, done)
     links(kvctl, source, pathlib.Path(folder))
     keeper = subprocess.Popen(kvctl.argv(["template", "--prefix", "/app/", f"{source}:{target}:echo x >> {log}"]),
                               env=kvctl.env({}), stderr=subprocess.PIPE, text=True)
@@ -211,7 +218,7 @@ def templates(kvctl, folder):
     private = os.path.join(folder, "private.conf")
     subprocess.run(kvctl.argv(["template", "--once", f"{source}:{private}"]), env=kvctl.env({}), umask=0o077, check=True)
     check("a new file heeds the umask", os.stat(private).st_mode & 0o777 == 0o600)
-    check("nothing else is left", sorted(n for n in os.listdir(folder) if n.startswith("a.")) == ["a.conf", "a.tmpl"])
+    check("nothing else is left", sorted(n for n in os.listdir(folder) if n.startswith(("a.", ".a."))) == ["a.conf", "a.tmpl"])
     with open(source, "w", encoding="utf-8") as file:
         file.write("\n{{getv \"/none\"}}")
     wrong = kvctl.piped("template", source)

@@ -11,6 +11,7 @@ const TemplateKeys kKeys = {{"/config/limit", "40"},
                             {"/services/web/a", R"({"addr":"10.0.0.1:80","tags":["x","y"]})"},
                             {"/services/web/b", R"({"addr":"10.0.0.2:80","tags":[]})"},
                             {"/services/db/a/port", "5432"},
+                            {std::string("/config/limit\0/other", 20), "x"},
                             {"/bytes", "\xff"}};
 
 std::string rendered(std::string_view text) {
@@ -37,6 +38,7 @@ TEST(Template, Reads_keys) {
   EXPECT_EQ(rendered("{{range gets \"/services/web/*\"}}{{base .Key}}={{(json .Value).addr}};{{end}}"),
             "a=10.0.0.1:80;b=10.0.0.2:80;");
   EXPECT_EQ(rendered("{{len (getvs \"/services/*/*\")}}"), "2");
+  EXPECT_EQ(rendered("{{getvs \"/config/l*\"}}"), "[40]") << "a key does not end at a zero byte";
 }
 
 TEST(Template, Decides_and_repeats) {

@@ -45,8 +45,13 @@ def main():
         check("standard input is imported", done.stdout.startswith(b"imported 3001 keys: 3001 created"), done)
         done = run(etcd, "import", "/dev/stdin", stdin=entries.encode())
         check("so is a pipe with a name", b"3001 unchanged" in done.stdout, done)
-        done = run(kvd, "import", "-", stdin=json.dumps([{"key": "long" * 250_000, "value": ""}]).encode())
+        done = run(kvd, "import", "-", stdin=json.dumps([{"key": "long" * 250_000, "value": "v" * 600_000}]).encode())
         check("a key that is too large is named", done.returncode != 0 and b'key "longlong' in done.stderr, done)
+        for key_bytes in 4000, 700_000:
+            key = "k" * key_bytes
+            done = run(kvd, "import", "-", stdin=json.dumps([{"key": key, "value": "v" * ((3 << 19) - key_bytes - 200)}]).encode())
+            check("one that fits only a put is imported", b"1 created" in done.stdout, done.stderr)
+            run(kvd, "del", "--prefix", "kkk")
         run(etcd, "put", "--lease", "1234abcd", "/leased", "v")
 
         exported = {}

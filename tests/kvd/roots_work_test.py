@@ -523,6 +523,8 @@ class LinksOfTheOwner(WithOwner):
         os.setxattr(self.directory, "system.posix_acl_default", acl)
         kvctl(*render, f"{template}:{plain}").check_returncode()
         self.assertNotIn(name, os.listxattr(plain))
+        kvctl(*render, f"{template}:{self.directory}/new").check_returncode()
+        self.assertEqual((self.directory / "new").stat().st_mode & 0o777, 0o640, "but a new file does")
 
     def test_the_owner_gets_a_new_file_only_after_root_has_checked_it(self):
         until(self.member.start().serves)

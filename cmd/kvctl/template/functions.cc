@@ -74,8 +74,11 @@ Json value_of(const Given& given, const TemplateKeys& keys) {
 template <typename Take>
 void each_match(const Given& given, const TemplateKeys& keys, Take take) {
   const std::string pattern = given.text(0);
-  for (const auto& [key, value] : keys)
+  for (const auto& [key, value] : keys) {
+    // fnmatch() would judge such a key by its beginning.
+    if (key.find('\0') != key.npos) continue;
     if (::fnmatch(pattern.c_str(), key.c_str(), FNM_PATHNAME) == 0) take(key, value);
+  }
 }
 
 // The names directly below a folder. `folders`: only those that have others below.

@@ -3,7 +3,7 @@
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <linux/limits.h>
-#include <stdlib.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -15,10 +15,10 @@
 #include <cstring>
 #include <deque>
 #include <filesystem>
-#include <fstream>
 #include <set>
-#include <tuple>
 #include <utility>
+
+#include "base/log.h"
 
 namespace kv::kvctl {
 namespace {
@@ -27,6 +27,8 @@ namespace fs = std::filesystem;
 
 // Stands for the owner of a link in a directory such as /tmp.
 constexpr auto kAnyUser = static_cast<uid_t>(-1);
+
+constexpr size_t kMostBytes = 16 << 20;
 
 Status file_error(const std::string& path) { return {Code::kInternal, path + ": " + std::strerror(errno)}; }
 
@@ -74,13 +76,16 @@ Result<fs::path> without_links(const std::string& path, std::set<uid_t>* owners,
   return real;
 }
 
-// umask() can't be read without changing it, which other threads would see.
-mode_t mode_of_new_file() {
-  std::ifstream status("/proc/self/status");
-  mode_t mask = 0;
-  for (std::string word; status >> word;)
-    if (word == "Umask:") status >> std::oct >> mask;
-  return 0644 & ~mask;
+// It begins with a dot, or `include dir/*` would match it. Returns the descriptor, or -1 and sets errno. mkostemp()
+// would not do: only open(2) applies the umask or the folder's default ACL.
+int create_temporary(const std::string& folder, const std::string& beside, mode_t mode, std::string* name) {
+  constexpr size_t kLongestPart = 200;
+  uint64_t random = 0;
+  if (::getrandom(&random, sizeof random, 0) != sizeof random) return -1;
+  const std::string chosen = "." + beside.substr(0, kLongestPart) + "." + hex_id(random);
+  const int fd = ::open((folder + "/" + chosen).c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+  if (fd >= 0) *name = chosen;
+  return fd;
 }
 
 // With an ACL, the group's bits of the mode are only its mask. So a file that loses it is open to its group.
@@ -93,8 +98,8 @@ bool copy_acl(const std::string& from, int to) {
   return true;
 }
 
-// Takes the result of open(2). `name` is for errors.
-Result<std::optional<std::string>> read_text(int fd, const std::string& name) {
+// Takes the result of open(2). `name` is for errors. It stops once it has more than `most_bytes`.
+Result<std::optional<std::string>> read_text(int fd, const std::string& name, size_t most_bytes) {
   const auto failed = [&name] {
     if (errno == ENXIO) return Status(Code::kInternal, name + " is a device, a pipe or a socket");
     return errno == EISDIR ? Status(Code::kInternal, name + " is a directory") : file_error(name);
@@ -106,7 +111,7 @@ Result<std::optional<std::string>> read_text(int fd, const std::string& name) {
   for (std::array<char, 16 << 10> buffer;;) {
     const ssize_t size = TEMP_FAILURE_RETRY(::read(fd, buffer.data(), buffer.size()));
     if (size < 0) return failed();
-    if (size == 0) return std::optional(std::move(text));
+    if (size == 0 || text.size() > most_bytes) return std::optional(std::move(text));
     text.append(buffer.data(), static_cast<size_t>(size));
   }
 }
@@ -117,13 +122,19 @@ Result<std::optional<std::string>> read_template(const std::string& path) {
   const auto file = PinnedPath::open(path);
   if (file.status().code() == Code::kNotFound) return std::optional<std::string>();
   if (!file.ok()) return file.status();
-  return read_text(::open((*file)->path().c_str(), O_RDONLY | O_CLOEXEC), path);
+  auto text = read_text(::open((*file)->path().c_str(), O_RDONLY | O_CLOEXEC), path, kMostBytes);
+  if (text.ok() && *text && (*text)->size() > kMostBytes) return invalid_argument(path + " is larger than 16 MiB");
+  return text;
 }
 
 WrittenFile::~WrittenFile() {
   if (fd_ >= 0) ::close(fd_);
-  if (!suffix_.empty()) ::unlink((pinned_path_ + suffix_).c_str());
+  if (!temporary_name_.empty()) ::unlink(pinned_temporary().c_str());
 }
+
+std::string WrittenFile::temporary() const { return fs::path(path_).replace_filename(temporary_name_); }
+
+std::string WrittenFile::pinned_temporary() const { return fs::path(pinned_path_).replace_filename(temporary_name_); }
 
 Status WrittenFile::pin() {
   std::set<uid_t> link_owners, far_owners;
@@ -153,11 +164,11 @@ Status WrittenFile::pin() {
   return {};
 }
 
-Result<std::optional<std::string>> WrittenFile::read_old() {
+Result<std::optional<std::string>> WrittenFile::read_old(size_t new_bytes) {
   const Status pinned = pin();
   if (pinned.code() == Code::kNotFound) return std::optional<std::string>();
   KV_RETURN_IF_ERROR(pinned);
-  return read_text(open_regular_file(pinned_path_), path_);
+  return read_text(open_regular_file(pinned_path_), path_, new_bytes + kMostBytes);
 }
 
 Status WrittenFile::write(std::string_view text) {
@@ -168,10 +179,9 @@ Status WrittenFile::write(std::string_view text) {
   if (struct stat above{}; replaces && ::stat(directory_->path().c_str(), &above) == 0 &&
                            (above.st_mode & S_ISVTX) != 0 && old.st_uid != above.st_uid && old.st_uid != ::geteuid())
     return {Code::kFailedPrecondition, path_ + " belongs to another user, in a directory that users share"};
-  std::string name = pinned_path_ + ".XXXXXX";
-  const int fd = ::mkostemp(name.data(), O_CLOEXEC);
+  const int fd =
+      create_temporary(directory_->path(), fs::path(path_).filename(), replaces ? 0600 : 0644, &temporary_name_);
   if (fd < 0) return file_error(path_);
-  suffix_ = name.substr(pinned_path_.size());
   Status status;
   while (status.ok() && !text.empty()) {
     const ssize_t n = ::write(fd, text.data(), text.size());
@@ -191,18 +201,19 @@ Status WrittenFile::write(std::string_view text) {
 }
 
 bool WrittenFile::set_rights() const {
-  if (!old_) return ::fchmod(fd_, mode_of_new_file()) == 0;
+  if (!old_) return true;
   if (::geteuid() == 0 && ::fchown(fd_, old_->st_uid, old_->st_gid) != 0) return false;
-  // Any other user can keep only a group that it belongs to.
-  if (::geteuid() != 0) std::ignore = ::fchown(fd_, ::geteuid(), old_->st_gid);
   // Without the set-user-ID bit: the old file may be a hard link to a program of root.
-  return copy_acl(pinned_path_, fd_) && ::fchmod(fd_, old_->st_mode & 0777) == 0;
+  mode_t mode = old_->st_mode & 0777;
+  // Any other user can keep only a group that it belongs to. Its own group then gets no more than it had.
+  if (::geteuid() != 0 && ::fchown(fd_, ::geteuid(), old_->st_gid) != 0) mode &= ~S_IRWXG | (mode & S_IRWXO) << 3;
+  return copy_acl(pinned_path_, fd_) && ::fchmod(fd_, mode) == 0;
 }
 
 Status WrittenFile::put_in_place() {
   if (fd_ >= 0 && (!set_rights() || ::fsync(fd_) != 0)) return file_error(temporary());
-  if (::rename((pinned_path_ + suffix_).c_str(), pinned_path_.c_str()) != 0) return file_error(path_);
-  suffix_.clear();
+  if (::rename(pinned_temporary().c_str(), pinned_path_.c_str()) != 0) return file_error(path_);
+  temporary_name_.clear();
   return {};
 }
 

@@ -10,6 +10,12 @@ namespace {
 
 constexpr int kAttempts = 20;  // for a batch whose keys another client is changing
 
+// The server refuses a request that is a little too large, and gRPC one that is much too large.
+bool is_too_large(const Status& status) {
+  return status.code() == Code::kInvalidArgument ||
+         (status.code() == Code::kResourceExhausted && status.text().find("larger than max") != std::string::npos);
+}
+
 }  // namespace
 
 Status Importer::add(DumpEntry entry) {
@@ -44,6 +50,23 @@ Result<int64_t> Importer::lease_for(const DumpEntry& entry) {
   const auto granted = client_.lease_grant(std::chrono::seconds(std::max<int64_t>(entry.ttl_s, 1)), 0, options_.call);
   if (!granted.ok()) return granted.status();
   return leases_[entry.lease] = granted->id;
+}
+
+// The largest value that a put may have is too large for a transaction. Without a compare, a race is noticed only
+// afterwards.
+Status Importer::put_alone(int64_t expected_revision) {
+  const auto& [key, entry] = *batch_.begin();
+  const auto lease = lease_for(entry);
+  if (!lease.ok()) return lease.status();
+  const auto done = client_.put(key, entry.value, {.lease = *lease, .prev_kv = true}, options_.call);
+  const std::string named = "key " + go_quote(key.substr(0, 100));
+  if (is_too_large(done.status())) return invalid_argument(named + ": " + done.status().text());
+  if (!done.ok()) return done.status();
+  const auto& old = done->prev_kv;
+  if (!old || old->mod_revision == expected_revision || options_.existing == ImportOptions::Existing::kOverwrite)
+    return {};
+  return {Code::kAborted, named + " was imported over the value that another client had just written, at revision " +
+                              std::to_string(old->mod_revision)};
 }
 
 // Writes one batch: reads the existing keys, and puts those that differ if they haven't changed since.
@@ -89,10 +112,13 @@ Status Importer::write(bool& changed_meanwhile) {
   }
   if (!puts.empty()) {
     const auto done = client_.commit(client::Txn().when(std::move(compares)).then(std::move(puts)), options_.call);
-    if (done.status().code() == Code::kInvalidArgument && batch_.size() == 1)
-      return invalid_argument("key " + go_quote(batch_.begin()->first.substr(0, 100)) + ": " + done.status().text());
-    if (!done.ok()) return done.status();
-    changed_meanwhile = !done->succeeded;
+    if (batch_.size() == 1 && is_too_large(done.status())) {
+      const auto& found = std::get<client::GetResponse>(read->responses[0].answer).kvs;
+      KV_RETURN_IF_ERROR(put_alone(found.empty() ? 0 : found.front().mod_revision));
+    } else {
+      if (!done.ok()) return done.status();
+      changed_meanwhile = !done->succeeded;
+    }
   }
   if (!changed_meanwhile) counts_ = std::move(counts);
   return {};

@@ -52,6 +52,7 @@ class Importer {
 
  private:
   Status write(bool& changed_meanwhile);
+  Status put_alone(int64_t expected_revision);  // the only key of the batch
   Result<int64_t> lease_for(const DumpEntry& entry);
 
   Client& client_;

@@ -153,7 +153,7 @@ class TemplateRun {
     if (std::error_code ignored; std::filesystem::is_other(target.destination, ignored))
       return {kExitIo, target.destination + " is a device, a pipe or a socket, and would be replaced by a file"};
     WrittenFile file(target.destination);
-    const auto old = file.read_old();
+    const auto old = file.read_old(text.size());
     if (!old.ok()) return {kExitIo, old.status().text()};
     *changed = !*old || **old != text;
     if (!*changed) return {};
