@@ -261,6 +261,13 @@ class CertificateUsers(TlsCase):
                 for head in ask("/etcdserverpb.KV/Put", "-X", "OPTIONS"), ask("/v2/keys/"):
                     self.assertEqual("access-control-allow-origin" in head.lower(), "good" in origin, head)
 
+    def test_a_page_of_the_same_host_is_foreign_if_its_browser_says_so(self):
+        url = f"https://127.0.0.1:{self.serve()}"
+        for site, is_allowed in ("same-origin", True), ("same-site", False), ("cross-site", False):
+            answer = self.curl(url + "/v2/keys/k?value=v", "-u", "root:secret", "-X", "PUT", "-H", f"Origin: {url}",
+                               "-H", f"Sec-Fetch-Site: {site}").stdout
+            self.assertEqual(("modifiedIndex" in answer, "may not write here" in answer), (is_allowed, not is_allowed), answer)
+
     def test_no_answer_to_a_login_is_left_in_the_cache_of_a_browser(self):
         url = f"https://127.0.0.1:{self.serve()}/v2/keys/"
         for login in ["-u", "root:secret"], ["-H", "Authorization: token"]:

@@ -47,6 +47,9 @@ bool AccessRules::serves_page(const HttpRequest& request) const {
   if (reads && request.header("upgrade").empty()) return true;
   // A page that came from this server, or through the same proxy. Any host on the way can fake one without TLS.
   if (request.secure && !origin.starts_with("https://")) return false;
+  // Behind a proxy that ends TLS, only the browser knows the scheme.
+  if (const std::string_view site = request.header("sec-fetch-site"); !site.empty() && site != "same-origin")
+    return false;
   const size_t name = origin.find("://");
   return has_own_pages_ && name != std::string_view::npos && origin.substr(name + 3) == request.header("host");
 }
