@@ -47,9 +47,9 @@ def main():
         check("so is a pipe with a name", b"3001 unchanged" in done.stdout, done)
         done = run(kvd, "import", "-", stdin=json.dumps([{"key": "long" * 250_000, "value": "v" * 600_000}]).encode())
         check("a key that is too large is named", done.returncode != 0 and b'key "longlong' in done.stderr, done)
-        for key_bytes in 4000, 700_000:
-            key = "k" * key_bytes
-            done = run(kvd, "import", "-", stdin=json.dumps([{"key": key, "value": "v" * ((3 << 19) - key_bytes - 200)}]).encode())
+        for key_bytes, framing_bytes in (4000, 11), (700_000, 12):
+            key, value = "k" * key_bytes, "v" * ((3 << 19) - key_bytes - framing_bytes)
+            done = run(kvd, "import", "-", stdin=json.dumps([{"key": key, "value": value}]).encode())
             check("one that fits only a put is imported", b"1 created" in done.stdout, done.stderr)
             run(kvd, "del", "--prefix", "kkk")
         run(etcd, "put", "--lease", "1234abcd", "/leased", "v")

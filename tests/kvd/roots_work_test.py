@@ -526,6 +526,28 @@ class LinksOfTheOwner(WithOwner):
         kvctl(*render, f"{template}:{self.directory}/new").check_returncode()
         self.assertEqual((self.directory / "new").stat().st_mode & 0o777, 0o640, "but a new file does")
 
+    def test_a_user_who_cannot_keep_the_group_of_a_templates_file_does_not_open_it_to_its_own(self):
+        def acl(of_group):
+            entries = (1, 6, -1), (2, 4, 4242), (4, of_group, -1), (16, 4, -1), (32, 0, -1)
+            return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+
+        until(self.member.start().serves)
+        self.directory.chmod(0o755)
+        (folder := self.directory / "theirs").mkdir()
+        template, plain, shared = (folder / name for name in ("template", "plain", "shared"))
+        for file in template, plain, shared:
+            file.write_text(file.name)
+            file.chmod(0o640)
+        for path in folder, template, plain, shared:
+            os.chown(path, NOBODY, 4242)
+        try:
+            os.setxattr(shared, "system.posix_acl_access", acl(4))
+        except OSError:
+            self.skipTest("this file system has no ACLs")
+        subprocess.run([shutil.copy(KVCTL, folder), f"--endpoints=127.0.0.1:{self.member.client}", "template", "--once",
+                        f"{template}:{plain}", f"{template}:{shared}"], user=NOBODY, group=NOBODY, extra_groups=[], check=True, timeout=120)
+        self.assertEqual((plain.stat().st_mode & 0o777, os.getxattr(shared, "system.posix_acl_access")), (0o600, acl(0)))
+
     def test_the_owner_gets_a_new_file_only_after_root_has_checked_it(self):
         until(self.member.start().serves)
         template, script = self.directory / "template", self.directory / "script"

@@ -1,8 +1,11 @@
 #include "kvctl/template/written_file.h"
 
 #include <absl/cleanup/cleanup.h>
+#include <endian.h>
 #include <fcntl.h>
 #include <linux/limits.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
@@ -89,13 +92,23 @@ int create_temporary(const std::string& folder, const std::string& beside, mode_
 }
 
 // With an ACL, the group's bits of the mode are only its mask. So a file that loses it is open to its group.
-bool copy_acl(const std::string& from, int to) {
+// The owning group keeps only those of its rights that are in `group_rights`, from 0 to 7.
+bool copy_acl_and_mode(const std::string& from, int to, mode_t mode, mode_t group_rights) {
   constexpr const char* kAcl = "system.posix_acl_access";
   std::string acl(XATTR_SIZE_MAX, '\0');
   const ssize_t size = ::lgetxattr(from.c_str(), kAcl, acl.data(), acl.size());
-  if (size >= 0) return ::fsetxattr(to, kAcl, acl.data(), static_cast<size_t>(size), 0) == 0;
-  (void)::fremovexattr(to, kAcl);  // the folder's default
-  return true;
+  if (size < 0) {
+    (void)::fremovexattr(to, kAcl);  // the folder's default
+    return ::fchmod(to, mode & (~S_IRWXG | group_rights << 3)) == 0;
+  }
+  acl.resize(static_cast<size_t>(size));
+  posix_acl_xattr_entry entry{};
+  for (size_t at = sizeof(posix_acl_xattr_header); at + sizeof entry <= acl.size(); at += sizeof entry) {
+    std::memcpy(&entry, &acl[at], sizeof entry);
+    if (le16toh(entry.e_tag) == ACL_GROUP_OBJ) entry.e_perm &= htole16(static_cast<uint16_t>(group_rights));
+    std::memcpy(&acl[at], &entry, sizeof entry);
+  }
+  return ::fsetxattr(to, kAcl, acl.data(), acl.size(), 0) == 0 && ::fchmod(to, mode) == 0;
 }
 
 // Takes the result of open(2). `name` is for errors. It stops once it has more than `most_bytes`.
@@ -203,11 +216,10 @@ Status WrittenFile::write(std::string_view text) {
 bool WrittenFile::set_rights() const {
   if (!old_) return true;
   if (::geteuid() == 0 && ::fchown(fd_, old_->st_uid, old_->st_gid) != 0) return false;
-  // Without the set-user-ID bit: the old file may be a hard link to a program of root.
-  mode_t mode = old_->st_mode & 0777;
   // Any other user can keep only a group that it belongs to. Its own group then gets no more than it had.
-  if (::geteuid() != 0 && ::fchown(fd_, ::geteuid(), old_->st_gid) != 0) mode &= ~S_IRWXG | (mode & S_IRWXO) << 3;
-  return copy_acl(pinned_path_, fd_) && ::fchmod(fd_, mode) == 0;
+  const bool keeps_group = ::geteuid() == 0 || ::fchown(fd_, ::geteuid(), old_->st_gid) == 0;
+  // Without the set-user-ID bit: the old file may be a hard link to a program of root.
+  return copy_acl_and_mode(pinned_path_, fd_, old_->st_mode & 0777, keeps_group ? S_IRWXO : old_->st_mode & S_IRWXO);
 }
 
 Status WrittenFile::put_in_place() {

@@ -52,21 +52,22 @@ Result<int64_t> Importer::lease_for(const DumpEntry& entry) {
   return leases_[entry.lease] = granted->id;
 }
 
-// The largest value that a put may have is too large for a transaction. Without a compare, a race is noticed only
-// afterwards.
+// The largest value that a put may have is too large for a transaction, and even for asking for prev_kv. So a race is
+// noticed only afterwards.
 Status Importer::put_alone(int64_t expected_revision) {
   const auto& [key, entry] = *batch_.begin();
   const auto lease = lease_for(entry);
   if (!lease.ok()) return lease.status();
-  const auto done = client_.put(key, entry.value, {.lease = *lease, .prev_kv = true}, options_.call);
+  const auto done = client_.put(key, entry.value, {.lease = *lease}, options_.call);
   const std::string named = "key " + go_quote(key.substr(0, 100));
   if (is_too_large(done.status())) return invalid_argument(named + ": " + done.status().text());
   if (!done.ok()) return done.status();
-  const auto& old = done->prev_kv;
-  if (!old || old->mod_revision == expected_revision || options_.existing == ImportOptions::Existing::kOverwrite)
-    return {};
+  if (options_.existing == ImportOptions::Existing::kOverwrite) return {};
+  const auto before = client_.get(key, {.revision = done->header.revision - 1, .keys_only = true}, options_.call);
+  if (!before.ok()) return before.status();
+  if (before->kvs.empty() || before->kvs[0].mod_revision == expected_revision) return {};
   return {Code::kAborted, named + " was imported over the value that another client had just written, at revision " +
-                              std::to_string(old->mod_revision)};
+                              std::to_string(before->kvs[0].mod_revision)};
 }
 
 // Writes one batch: reads the existing keys, and puts those that differ if they haven't changed since.
