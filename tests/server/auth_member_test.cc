@@ -8,6 +8,7 @@
 
 #include "members_fixture.h"
 #include "server/auth/login_limit.h"
+#include "server/call/caller_shares.h"
 #include "server/call/errors.h"
 #include "server/recipes/locks.h"
 #include "server/recipes/own_watch.h"
@@ -287,6 +288,22 @@ TEST_P(LoneAuth, Guesses_that_are_sent_together_are_limited_like_others) {
     EXPECT_TRUE(status == store::auth_failed_error() || status == errors::too_many_requests()) << status.to_string();
   }
   EXPECT_LE(compared, LoginLimit::kFreeFailures + 1);
+}
+
+TEST_P(LoneAuth, A_stream_takes_places_in_queues_as_its_user_and_not_as_its_address) {
+  for (const Right right : {Right::kEach, Right::kUser}) {
+    const auto context = std::make_shared<InlineCall>();
+    ASSERT_TRUE(admit(*member_, context, alice_, right).ok());
+    EXPECT_EQ(Caller(*context).number(), Caller::user("alice").number());
+  }
+  std::vector<uint64_t> strangers;
+  for (const char* peer : {"192.0.2.1:1000", "192.0.2.2:1000"}) {
+    const auto context = std::make_shared<InlineCall>();
+    context->peer = peer;
+    ASSERT_TRUE(admit(*member_, context, "", Right::kEach).ok());
+    strangers.push_back(Caller(*context).number());
+  }
+  EXPECT_EQ(strangers[0], strangers[1]);
 }
 
 TEST_P(LoneAuth, A_watch_ends_when_the_right_to_it_does) {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/auth/passwords.h"
+#include "server/call/caller_shares.h"
 #include "store/auth/auth_errors.h"
 
 namespace kv::server {
@@ -134,7 +135,9 @@ Status Authorizer::judge(CallContext& call, Right right) const {
   // Each watch and each keep-alive on the stream is checked separately.
   if (right == Right::kEach) {
     // But its signature is verified now, where networks take turns. All clients share the threads that check the rest.
-    if (jwt_) (void)identify(call);
+    const auto identity = identify(call);
+    // Strangers will be refused, so they count as one. By their addresses, they could take the shares of all users.
+    if (store_.auth_enabled()) call.stream_caller = Caller::user(identity.ok() ? identity->user : "").number();
     return {};
   }
   auto identity = who(call);

@@ -82,6 +82,9 @@ class CallContext {
   std::optional<std::string> certificate_user;
   // The caller's identity. Set by the gate (server/call/gate.h) before the call is worked on, and nowhere else.
   store::Identity identity;
+  // A stream that is judged for each message has no identity. The gate sets this instead, if it knows the user when the
+  // stream opens: that user's Caller::number(). It only decides whose share of a queue is used.
+  uint64_t stream_caller = 0;
   // For the gate alone. A stream is judged for each of its messages, but its token's signature is verified once.
   mutable std::once_flag token_verified;
   mutable std::unique_ptr<const SignedClaims> claims;
@@ -109,7 +112,7 @@ class CallContext {
   bool only_short = false;  // a read that turns out to be long ends as cancelled
   // Such a read does not wait behind the lists of its connection. A recipe makes several reads with one call.
   std::atomic<bool> returns_few_keys{false};
-  int64_t at_revision = 0;  // metadata `at-revision`: as in kvdpb::Command
+  int64_t at_revision = 0;                                    // metadata `at-revision`: as in kvdpb::Command
   std::vector<std::pair<std::string, std::string>> metadata;  // as received, keys in lower case, -bin decoded
 
   // The answer's headers and trailers besides the front end's own. Keys are in lower case. Values of keys that end in

@@ -29,7 +29,10 @@ class Caller {
   static Caller user(const std::string& name) { return Caller(keyed_hash(caller_of_user(name))); }
 
   const CallContext* call() const { return call_; }  // null unless it was made from a call
-  uint64_t number() const { return call_ != nullptr ? keyed_hash(caller_of(*call_)) : number_; }
+  uint64_t number() const {
+    if (call_ == nullptr) return number_;
+    return call_->stream_caller != 0 ? call_->stream_caller : keyed_hash(caller_of(*call_));
+  }
 
  private:
   explicit Caller(uint64_t number) : number_(number) {}
