@@ -46,8 +46,9 @@ bool AccessRules::serves_page(const HttpRequest& request) const {
   const bool reads = request.method == "GET" || request.method == "HEAD" || request.method == "OPTIONS";
   if (reads && request.header("upgrade").empty()) return true;
   // A page that came from this server, or through the same proxy. Any host on the way can fake one without TLS.
-  if (request.secure && !origin.starts_with("https://")) return false;
-  // Behind a proxy that ends TLS, only the browser knows the scheme.
+  const bool is_secure = request.secure || request.header("x-forwarded-proto").starts_with("https");
+  if (is_secure && !origin.starts_with("https://")) return false;
+  // A proxy that ends TLS may not say so. The browser does, except for WebSockets.
   if (const std::string_view site = request.header("sec-fetch-site"); !site.empty() && site != "same-origin")
     return false;
   const size_t name = origin.find("://");
