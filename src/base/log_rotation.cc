@@ -3,11 +3,13 @@
 #include <spdlog/details/file_helper.h>
 #include <spdlog/sinks/base_sink.h>
 #include <spdlog/sinks/rotating_file_sink.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <chrono>
 #include <cstdio>
+#include <filesystem>
 #include <mutex>
 #include <utility>
 
@@ -19,6 +21,10 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
   RotatingSink(std::string path, size_t max_bytes, size_t old_files)
       : path_(std::move(path)), max_bytes_(max_bytes), old_files_(old_files) {
     open();
+    // A link must not be renamed: it may be /dev/stdout.
+    std::error_code error;
+    if (!std::filesystem::is_symlink(path_, error)) return;
+    if (const auto real = std::filesystem::canonical(path_, error); !error) path_ = real;
   }
 
  private:
@@ -45,6 +51,8 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
 
   // Only the files up to the first gap move. So an attempt that fails again and again pushes out no further ones.
   void rotate() {
+    struct stat full {};
+    const bool has_mode = ::stat(path_.c_str(), &full) == 0;
     size_t gap = 0;
     while (gap < old_files_ && ::access(name(gap).c_str(), F_OK) == 0) ++gap;
     for (; gap > 0; --gap) {
@@ -53,6 +61,8 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
         spdlog::throw_spdlog_ex("can't rename " + name(gap - 1), error);
       }
     }
+    // The next file is no more open than the full one.
+    if (has_mode) (void)::mknod(path_.c_str(), S_IFREG | (full.st_mode & 0777), 0);
     open();
   }
 
@@ -64,7 +74,7 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
 
   std::string name(size_t number) const { return spdlog::sinks::rotating_file_sink_mt::calc_filename(path_, number); }
 
-  const std::string path_;
+  std::string path_;
   const size_t max_bytes_;
   const size_t old_files_;
   std::unique_ptr<spdlog::details::file_helper> file_;  // always open

@@ -188,13 +188,16 @@ class FlagEffects(unittest.TestCase):
         (obstacle := place / "kvd.1.log").mkdir(parents=True)
         (obstacle / "file").touch()
         (log := place / "kvd.log").write_text("x" * ((1 << 20) - 10))
-        member = self.member("m", f"--log-outputs={log}", "--enable-log-rotation",
+        log.chmod(0o600)
+        (link := self.directory / "link").symlink_to(log)
+        member = self.member("m", f"--log-outputs={link}", "--enable-log-rotation",
                              '--log-rotation-config-json={"maxsize": 1, "maxbackups": 1}')
         until(member.serves)
         self.assertRegex(log.read_text()[(1 << 20) - 11:], "^x.*starting kvd")
         self.assertIn("can't rename", member.log())
         obstacle.rename(place / "away")
         until(lambda: member.call("/v3/maintenance/defragment", {}, 60) is not None and obstacle.is_file(), what="a rotation")
+        self.assertEqual((link.is_symlink(), log.stat().st_mode & 0o777), (True, 0o600))
         self.assertIn("starting kvd", obstacle.read_text())
 
 
