@@ -112,6 +112,23 @@ def main():
         check("another value is refused", done.returncode == 1 and b"already exists with another value" in done.stderr, done)
         done = run(etcd, "export", "--rev", "9999999")
         check("a revision to come is an error", done.returncode == 1 and done.stdout == b"", done)
+
+        def import_while_its_lease_ends(prefix):
+            path = os.path.join(scratch, "leased.json")
+            first, last = ({"key": prefix + name, "value": "", "lease": "7", "ttl": 600} for name in "az")
+            with open(path, "w", encoding="utf-8") as file:
+                json.dump([first, *({"key": f"{prefix}m{i}", "value": ""} for i in range(30_000)), last], file)
+            with subprocess.Popen([options.kvctl, "--endpoints", f"127.0.0.1:{kvd}", "import", "--leases", path],
+                                  stdout=subprocess.PIPE, env=env) as importer:
+                found = None
+                while not found and importer.poll() is None:
+                    found = json.loads(run(kvd, "get", prefix + "a", "-w", "json").stdout).get("kvs")
+                if found:
+                    run(kvd, "lease", "revoke", f"{found[0]['lease']:x}")
+                return importer.communicate(timeout=120)[0]
+
+        check("a lease that ends meanwhile stops no import",  # the import may be quicker than the revocation
+              any(b"30001 created, 0 overwritten, 0 unchanged, 0 skipped, 1 expired" in import_while_its_lease_ends(f"/e{i}/") for i in range(10)))
     os.environ["KVD_MEMORY_BUDGET"] = "128MiB"
     small, peer = free_ports(2)
     with server(options.kvd, small, peer, peer):

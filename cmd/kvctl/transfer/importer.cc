@@ -52,6 +52,18 @@ Result<int64_t> Importer::lease_for(const DumpEntry& entry) {
   return leases_[entry.lease] = granted->id;
 }
 
+// A short lease can end between its first key and its last one. True if one of this batch newly has.
+bool Importer::find_ended_leases() {
+  bool found = false;
+  for (const auto& [key, entry] : batch_) {
+    const auto ours = leases_.find(entry.lease);
+    if (ours == leases_.end() || ended_leases_.contains(entry.lease)) continue;
+    const auto left = client_.lease_time_to_live(ours->second, /*keys=*/false, options_.call);
+    if (left.ok() && left->ttl.count() < 0) found |= ended_leases_.insert(entry.lease).second;
+  }
+  return found;
+}
+
 // The largest value that a put may have is too large for a transaction, and even for asking for prev_kv. So a race is
 // noticed only afterwards.
 Status Importer::put_alone(int64_t expected_revision) {
@@ -87,6 +99,10 @@ Status Importer::write(bool& changed_meanwhile) {
   for (const auto& [key, entry] : batch_) {
     const auto& found = std::get<client::GetResponse>(read->responses[at++].answer).kvs;
     const client::KeyValue* there = found.empty() ? nullptr : &found.front();
+    if (ended_leases_.contains(entry.lease)) {
+      ++counts.expired;
+      continue;
+    }
     if (there == nullptr) {
       ++counts.created;
     } else if (there->value == entry.value && (there->lease != 0 || entry.lease == 0 || !options_.leases)) {
@@ -116,6 +132,8 @@ Status Importer::write(bool& changed_meanwhile) {
     if (batch_.size() == 1 && is_too_large(done.status())) {
       const auto& found = std::get<client::GetResponse>(read->responses[0].answer).kvs;
       KV_RETURN_IF_ERROR(put_alone(found.empty() ? 0 : found.front().mod_revision));
+    } else if (done.status().code() == Code::kNotFound && find_ended_leases()) {
+      changed_meanwhile = true;
     } else {
       if (!done.ok()) return done.status();
       changed_meanwhile = !done->succeeded;

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -30,9 +31,10 @@ struct ImportCounts {
   int64_t refused = 0;      // only in a dry run
   std::string refused_key;  // the first of those
   int64_t left_out = 0;     // without the prefix
+  int64_t expired = 0;      // not written, because their lease ended during the import
   int64_t lease_dropped = 0;
 
-  int64_t all() const { return created + overwritten + unchanged + skipped + refused + left_out; }
+  int64_t all() const { return created + overwritten + unchanged + skipped + refused + left_out + expired; }
 };
 
 class Importer {
@@ -53,6 +55,7 @@ class Importer {
  private:
   Status write(bool& changed_meanwhile);
   Status put_alone(int64_t expected_revision);  // the only key of the batch
+  bool find_ended_leases();
   Result<int64_t> lease_for(const DumpEntry& entry);
 
   Client& client_;
@@ -60,6 +63,7 @@ class Importer {
   std::map<std::string, DumpEntry> batch_{};  // by the key at the destination
   size_t batch_bytes_ = 0;
   std::map<int64_t, int64_t> leases_{};  // the file's ids and ours
+  std::set<int64_t> ended_leases_{};     // by the file's ids
   ImportCounts counts_{};
 };
 

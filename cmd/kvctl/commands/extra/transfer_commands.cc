@@ -216,6 +216,7 @@ void print_counts(const Context& context, const ImportCounts& counts, bool dry_r
               << " unchanged, " << counts.skipped << " skipped";
   if (counts.refused > 0)
     context.out << ", " << counts.refused << " refused (such as " << go_quote(counts.refused_key) << ')';
+  if (counts.expired > 0) context.out << ", " << counts.expired << " expired meanwhile";
   if (counts.left_out > 0) context.out << "; " << counts.left_out << " without the prefix";
   context.out << '\n';
   if (counts.lease_dropped > 0) {
