@@ -28,6 +28,31 @@ TEST(Template, Text_stays_and_dashes_trim_it) {
   EXPECT_EQ(rendered("{{\"}}\"}} {{`\\n`}} {{\"\\t\"}}|"), "}} \\n \t|");
 }
 
+TEST(Template, A_range_over_a_field_of_a_large_value_is_not_quadratic) {
+  std::string value = R"({"Addr":"a","Ports":[0)";
+  for (int i = 1; i < 50'000; ++i) value += ",0";
+  const auto nodes = parse_template(
+      R"({{$d := json (getv "/k")}}{{range $i, $port := $d.Ports}}{{$d.Addr}}{{index $d "Ports" $i}}{{end}})");
+  ASSERT_TRUE(nodes.ok());
+  const auto out = render_template(*nodes, {{"/k", value + "]}"}});
+  ASSERT_TRUE(out.ok()) << out.status().text();
+  EXPECT_EQ(out->size(), 100'000U);
+}
+
+TEST(Template, An_endless_one_ends_at_its_limit_or_when_it_is_stopped) {
+  const auto nodes = parse_template("{{range seq 1 99999}}{{range seq 1 99999}}{{end}}{{end}}");
+  ASSERT_TRUE(nodes.ok());
+  EXPECT_EQ(render_template(*nodes, {}, {.cpu_time = std::chrono::milliseconds(10)}).status().text(),
+            "line 1: this range takes too long: is a value very large?");
+  std::stop_source source;
+  source.request_stop();
+  EXPECT_EQ(render_template(*nodes, {}, {.stop = source.get_token()}).status().text(), "line 1: interrupted");
+}
+
+TEST(Template, A_range_outlives_the_variable_that_it_came_from) {
+  EXPECT_EQ(rendered(R"({{$l := seq 1 3}}{{range $l}}{{$l = "x"}}{{.}}{{end}}{{$l}})"), "123x");
+}
+
 TEST(Template, Reads_keys) {
   EXPECT_EQ(rendered("{{getv \"/config/limit\"}}"), "40");
   EXPECT_EQ(rendered("{{getv \"/config/none\" \"7\"}}"), "7");

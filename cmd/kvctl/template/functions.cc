@@ -26,12 +26,12 @@ struct BadCall : std::runtime_error {
 // The arguments of a call, with the errors that a wrong one gives.
 class Given {
  public:
-  explicit Given(const std::vector<Json>& values) : values_(values) {}
+  explicit Given(const std::vector<TemplateValue>& values) : values_(values) {}
 
   size_t size() const { return values_.size(); }
   const Json& operator[](size_t i) const {
     if (i >= values_.size()) throw BadCall("needs " + std::to_string(i + 1) + " arguments");
-    return values_[i];
+    return *values_[i];
   }
   std::string text(size_t i) const { return template_text((*this)[i]); }
   int64_t number(size_t i) const {
@@ -49,7 +49,7 @@ class Given {
   }
 
  private:
-  const std::vector<Json>& values_;
+  const std::vector<TemplateValue>& values_;
 };
 
 using Function = std::function<Json(const Given&, const TemplateKeys&)>;
@@ -124,20 +124,22 @@ Json length(const Given& given, const TemplateKeys&) {
 }
 
 Json element(const Given& given, const TemplateKeys&) {
-  Json value = given[0];
+  const Json none;
+  const Json* value = &given[0];
   for (size_t i = 1; i < given.size(); ++i) {
-    if (value.is_array()) {
+    if (value->is_array()) {
       const int64_t at = given.number(i);
-      if (at < 0 || static_cast<size_t>(at) >= value.size()) throw BadCall("there is no element " + std::to_string(at));
-      value = Json(value[static_cast<size_t>(at)]);
-    } else if (value.is_object()) {
-      const auto found = value.find(given.text(i));
-      value = found == value.end() ? Json() : Json(*found);
+      if (at < 0 || static_cast<size_t>(at) >= value->size())
+        throw BadCall("there is no element " + std::to_string(at));
+      value = &(*value)[static_cast<size_t>(at)];
+    } else if (value->is_object()) {
+      const auto found = value->find(given.text(i));
+      value = found == value->end() ? &none : &*found;
     } else {
       throw BadCall("needs a list or a map");
     }
   }
-  return value;
+  return *value;
 }
 
 // %s %v %d %q %x %% with flags and widths, which printf itself knows.
@@ -388,7 +390,7 @@ bool template_truth(const Json& value) {
   return !value.empty();  // null is empty
 }
 
-std::optional<Result<Json>> call_template_function(std::string_view name, const std::vector<Json>& arguments,
+std::optional<Result<Json>> call_template_function(std::string_view name, const std::vector<TemplateValue>& arguments,
                                                    const TemplateKeys& keys) {
   const auto found = functions().find(name);
   if (found == functions().end()) return std::nullopt;

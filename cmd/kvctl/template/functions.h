@@ -3,6 +3,7 @@
 
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -15,13 +16,17 @@ namespace kv::kvctl {
 // The keys that a template sees, by name.
 using TemplateKeys = std::map<std::string, std::string, std::less<>>;
 
+// Shared, because a copy for each use would make a range over a field of a large value quadratic. It may point into a
+// larger value, and keeps that alive. Never null.
+using TemplateValue = std::shared_ptr<const Json>;
+
 // As {{.}} prints it.
 std::string template_text(const Json& value);
 // Whether {{if}} takes it for true: not false, 0, nil, or empty.
 bool template_truth(const Json& value);
 
 // The function's value, or InvalidArgument. nullopt: there is no such function.
-std::optional<Result<Json>> call_template_function(std::string_view name, const std::vector<Json>& arguments,
+std::optional<Result<Json>> call_template_function(std::string_view name, const std::vector<TemplateValue>& arguments,
                                                    const TemplateKeys& keys);
 
 }  // namespace kv::kvctl

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/stopwatch.h"
 #include "kvctl/text/go_format.h"
 
 namespace kv::kvctl {
@@ -19,13 +20,15 @@ struct RenderError : std::runtime_error {
 
 enum class Flow : unsigned char { kGoesOn, kBreak, kContinue };
 
+TemplateValue make_value(Json json = {}) { return std::make_shared<const Json>(std::move(json)); }
+
 class Renderer {
  public:
-  explicit Renderer(const TemplateKeys& keys) : keys_(keys) {}
+  Renderer(const TemplateKeys& keys, const RenderLimits& limits) : keys_(keys), limits_(limits) {}
 
   std::string all(const TemplateNodes& nodes) {
-    variables_.emplace_back("", Json());  // $ is what . is at the beginning
-    run(nodes, Json());
+    variables_.emplace_back("", make_value());  // $ is what . is at the beginning
+    run(nodes, make_value());
     return std::move(out_);
   }
 
@@ -34,7 +37,7 @@ class Renderer {
     throw RenderError("line " + std::to_string(line) + ": " + what);
   }
 
-  Flow run(const TemplateNodes& nodes, const Json& dot) {
+  Flow run(const TemplateNodes& nodes, const TemplateValue& dot) {
     const size_t known = variables_.size();
     Flow flow = Flow::kGoesOn;
     for (auto node = nodes.begin(); node != nodes.end() && flow == Flow::kGoesOn; ++node) flow = step(*node, dot);
@@ -42,11 +45,11 @@ class Renderer {
     return flow;
   }
 
-  Flow step(const TemplateNode& node, const Json& dot) {
+  Flow step(const TemplateNode& node, const TemplateValue& dot) {
     using Kind = TemplateNode::Kind;
     switch (node.kind) {
       case Kind::kText: write(node.line, node.text); break;
-      case Kind::kOutput: write_value(node, value_of(node.value, dot)); break;
+      case Kind::kOutput: write_value(node, *value_of(node.value, dot)); break;
       case Kind::kAssign: assign(node, node.variables[0], value_of(node.value, dot)); break;
       case Kind::kBreak: return Flow::kBreak;
       case Kind::kContinue: return Flow::kContinue;
@@ -54,10 +57,10 @@ class Renderer {
       case Kind::kIf:
       case Kind::kWith: {
         const size_t known = variables_.size();
-        const Json value = value_of(node.value, dot);
+        const TemplateValue value = value_of(node.value, dot);
         if (!node.variables.empty()) assign(node, node.variables[0], value);
-        const bool holds = template_truth(value);
-        const Json& inner = node.kind == Kind::kWith && holds ? value : dot;
+        const bool holds = template_truth(*value);
+        const TemplateValue& inner = node.kind == Kind::kWith && holds ? value : dot;
         const Flow flow = run(holds ? node.body : node.otherwise, inner);
         variables_.resize(known);
         return flow;
@@ -66,8 +69,9 @@ class Renderer {
     return Flow::kGoesOn;
   }
 
-  void range(const TemplateNode& node, const Json& dot) {
-    const Json list = value_of(node.value, dot);
+  void range(const TemplateNode& node, const TemplateValue& dot) {
+    const TemplateValue whole = value_of(node.value, dot);
+    const Json& list = *whole;
     if (!list.is_structured() && !list.is_null()) fail(node.line, "range needs a list or a map");
     if (list.empty()) {
       run(node.otherwise, dot);
@@ -75,13 +79,21 @@ class Renderer {
     }
     int64_t number = 0;
     for (auto at = list.begin(); at != list.end(); ++at, ++number) {
+      check_limits(node.line);
       const size_t known = variables_.size();
-      if (!node.variables.empty()) declare(node.variables.back(), at.value());
-      if (node.variables.size() == 2) declare(node.variables[0], list.is_object() ? Json(at.key()) : Json(number));
-      const Flow flow = run(node.body, at.value());
+      const TemplateValue element(whole, &at.value());
+      if (!node.variables.empty()) declare(node.variables.back(), element);
+      if (node.variables.size() == 2)
+        declare(node.variables[0], make_value(list.is_object() ? Json(at.key()) : Json(number)));
+      const Flow flow = run(node.body, element);
       variables_.resize(known);
       if (flow == Flow::kBreak) return;
     }
+  }
+
+  void check_limits(size_t line) const {
+    if (limits_.stop.stop_requested()) fail(line, "interrupted");
+    if (thread_cpu_time() - began_ > limits_.cpu_time) fail(line, "this range takes too long: is a value very large?");
   }
 
   void write(size_t line, const std::string& text) {
@@ -94,26 +106,26 @@ class Renderer {
     write(node.line, template_text(value));
   }
 
-  void declare(const std::string& name, Json value) { variables_.emplace_back(name, std::move(value)); }
-  void assign(const TemplateNode& node, const std::string& name, Json value) {
+  void declare(const std::string& name, TemplateValue value) { variables_.emplace_back(name, std::move(value)); }
+  void assign(const TemplateNode& node, const std::string& name, TemplateValue value) {
     if (node.declares) return declare(name, std::move(value));
-    Json* const known = find(name);
+    TemplateValue* const known = find(name);
     if (known == nullptr) fail(node.line, "$" + name + " is not declared: write $" + name + " :=");
     *known = std::move(value);
   }
-  Json* find(const std::string& name) {
+  TemplateValue* find(const std::string& name) {
     const auto found =
         std::find_if(variables_.rbegin(), variables_.rend(), [&](const auto& v) { return v.first == name; });
     return found == variables_.rend() ? nullptr : &found->second;
   }
 
-  Json value_of(const Expression& expression, const Json& dot) {
-    Json value;
+  TemplateValue value_of(const Expression& expression, const TemplateValue& dot) {
+    TemplateValue value;
     switch (expression.kind) {
-      case Expression::Kind::kLiteral: value = expression.literal; break;
+      case Expression::Kind::kLiteral: value = make_value(expression.literal); break;
       case Expression::Kind::kDot: value = dot; break;
       case Expression::Kind::kVariable: {
-        const Json* const known = find(expression.name);
+        const TemplateValue* const known = find(expression.name);
         if (known == nullptr) fail(expression.line, "$" + expression.name + " is not declared");
         value = *known;
         break;
@@ -121,44 +133,46 @@ class Renderer {
       case Expression::Kind::kCall: value = call(expression, dot); break;
     }
     for (const std::string& field : expression.fields) {
-      if (!value.is_object() && !value.is_null())
+      if (!value->is_object() && !value->is_null())
         fail(expression.line, "there is no field " + field + " in a text or list");
-      const auto found = value.find(field);
-      value = found == value.end() ? Json() : Json(*found);
+      const auto found = value->find(field);
+      value = found == value->end() ? make_value() : TemplateValue(value, &*found);
     }
     return value;
   }
 
-  Json call(const Expression& expression, const Json& dot) {
+  TemplateValue call(const Expression& expression, const TemplateValue& dot) {
     // Parentheses.
     if (expression.name.empty()) return value_of(expression.arguments[0], dot);
     // These stop at the first argument that decides.
     if (expression.name == "and" || expression.name == "or") {
-      Json value;
+      TemplateValue value = make_value();
       for (const Expression& argument : expression.arguments) {
         value = value_of(argument, dot);
-        if (template_truth(value) == (expression.name == "or")) break;
+        if (template_truth(*value) == (expression.name == "or")) break;
       }
       return value;
     }
-    std::vector<Json> arguments;
+    std::vector<TemplateValue> arguments;
     for (const Expression& argument : expression.arguments) arguments.push_back(value_of(argument, dot));
     auto value = call_template_function(expression.name, arguments, keys_);
     if (!value) fail(expression.line, "there is no function " + expression.name);
     if (!value->ok()) fail(expression.line, value->status().text());
-    return *std::move(*value);
+    return make_value(*std::move(*value));
   }
 
   const TemplateKeys& keys_;
+  const RenderLimits& limits_;
+  const std::chrono::nanoseconds began_ = thread_cpu_time();
   std::string out_;
-  std::vector<std::pair<std::string, Json>> variables_;
+  std::vector<std::pair<std::string, TemplateValue>> variables_;
 };
 
 }  // namespace
 
-Result<std::string> render_template(const TemplateNodes& nodes, const TemplateKeys& keys) {
+Result<std::string> render_template(const TemplateNodes& nodes, const TemplateKeys& keys, const RenderLimits& limits) {
   try {
-    return Renderer(keys).all(nodes);
+    return Renderer(keys, limits).all(nodes);
   } catch (const RenderError& error) {
     return invalid_argument(error.what());
   }

@@ -1,6 +1,8 @@
 // Fills a template with keys.
 #pragma once
 
+#include <chrono>
+#include <stop_token>
 #include <string>
 
 #include "kvctl/template/functions.h"
@@ -8,7 +10,14 @@
 
 namespace kv::kvctl {
 
+// A value can make a range very long, and other templates wait meanwhile. Both are checked before each element.
+struct RenderLimits {
+  std::stop_token stop{};
+  std::chrono::milliseconds cpu_time = std::chrono::seconds(30);
+};
+
 // InvalidArgument: "line 3: ...".
-Result<std::string> render_template(const TemplateNodes& nodes, const TemplateKeys& keys);
+Result<std::string> render_template(const TemplateNodes& nodes, const TemplateKeys& keys,
+                                    const RenderLimits& limits = {});
 
 }  // namespace kv::kvctl

@@ -97,12 +97,12 @@ class TemplateRun {
 
   // Renders all targets, writes those that differ, and runs their commands, each of them once, and those that failed
   // the last time. Goes on after an error, and returns the last one.
-  Exit render(const TemplateKeys& keys) {
+  Exit render(const TemplateKeys& keys, const std::stop_token& stop) {
     Exit last;
     owes_file_ = false;
     std::vector<std::string> commands = std::exchange(failed_, {});
     for (const Target& target : targets_) {
-      const auto text = render_template(target.nodes, keys);
+      const auto text = render_template(target.nodes, keys, {.stop = stop});
       if (!text.ok()) {
         last = tell({kExitError, target.source + ": " + text.status().text()});
         continue;
@@ -238,7 +238,7 @@ Exit keep_rendering(const Context& context, Client& client, TemplateRun& run, co
   while (changes.wait(signals.token(), run.owes())) {
     TemplateKeys keys;
     for (client::KeyValue& kv : (*cache)->list()) keys.emplace(std::move(kv.key), std::move(kv.value));
-    run.render(keys);
+    run.render(keys, signals.token());
   }
   return {};
 }
@@ -268,7 +268,7 @@ Exit run_template(const Context& context, const TemplateFlags& flags, const Argu
     if (*next == nullptr) break;
     keys.emplace((*next)->key, (*next)->value);
   }
-  return run.render(keys);
+  return run.render(keys, signals.token());
 }
 
 }  // namespace
