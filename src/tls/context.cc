@@ -5,9 +5,13 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
+#include <condition_variable>
 #include <ctime>
 #include <map>
 #include <mutex>
+#include <system_error>
+#include <thread>
 #include <utility>
 
 #include "base/clock.h"
@@ -133,7 +137,7 @@ int choose_protocol(SSL*, const unsigned char** out, unsigned char* out_size, co
   return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
-class FileContext final : public Context {
+class FileContext final : public Context, public std::enable_shared_from_this<FileContext> {
  public:
   FileContext(Options options, std::string name) : options_(std::move(options)), name_(std::move(name)) {
     for (const std::string& protocol : options_.protocols) {
@@ -180,6 +184,9 @@ class FileContext final : public Context {
  private:
   using Stamps = std::array<FileStamp, 6>;
   static constexpr size_t kCaStamp = 4, kCrlStamp = 5;
+  using Time = std::chrono::steady_clock::time_point;
+  // How long connections wait for the times of the files, and then for reading changed ones.
+  static constexpr std::chrono::milliseconds kLongestLook{500}, kLongestLoad{5000};
 
   Stamps look() const {
     const Options& o = options_;
@@ -219,34 +226,71 @@ class FileContext final : public Context {
     return {};
   }
 
-  // What new connections use.
+  // What new connections use. The first one after a quiet time must see a new revocation list, so it waits for the
+  // look. But the files may be on a mount that hangs, so another thread looks, and the wait has an end.
   std::shared_ptr<const Material> current() {
+    std::unique_lock lock(mutex_);
+    std::thread looker;
+    if (!is_looking_ && Clock::system().monotonic_ms() - looked_ms_ >= kLookEveryMs) looker = begin_look();
+    while (is_looking_ && !is_slow_ && std::chrono::steady_clock::now() < wait_until_)
+      look_ended_.wait_until(lock, Time(wait_until_));
+    if (is_looking_ && !std::exchange(is_slow_, true))
+      log_warning("the TLS files are slow to read, or hang; still using the old ones", {{"listener", name_}});
+    if (looker.joinable()) is_looking_ ? looker.detach() : looker.join();
+    return material_;
+  }
+
+  // Needs mutex_.
+  std::thread begin_look() {
+    looked_ms_ = Clock::system().monotonic_ms();
+    wait_until_ = std::chrono::steady_clock::now() + kLongestLook;
+    try {
+      std::thread looker([self = shared_from_this()] {
+        self->reload_if_changed();
+        const std::lock_guard lock(self->mutex_);
+        self->is_looking_ = false;
+        self->is_slow_ = std::chrono::steady_clock::now() >= self->wait_until_;
+        self->look_ended_.notify_all();
+      });
+      is_looking_ = true;
+      return looker;
+    } catch (const std::system_error& error) {
+      log_warning("can't look for new TLS files", {{"listener", name_}, {"error", error.what()}});
+      return {};
+    }
+  }
+
+  void use(std::shared_ptr<const Material> material) {
     const std::lock_guard lock(mutex_);
-    const int64_t now_ms = Clock::system().monotonic_ms();
-    if (now_ms - looked_ms_ < kLookEveryMs) return material_;
-    looked_ms_ = now_ms;
+    material_.swap(material);
+  }
+
+  void reload_if_changed() {
     const Stamps stamps = look();
+    const int64_t now_ms = Clock::system().monotonic_ms();
     // The same files may work now: a failure can come from permissions, or from too many open files.
     repeating_ = stamps == tried_;
     // Recorded before the files are read: a change during the read is detected at the next check.
     tried_ = stamps;
-    if (stamps == used_ || (repeating_ && now_ms < retry_at_ms_)) return material_;
+    if (stamps == used_ || (repeating_ && now_ms < retry_at_ms_)) return;
+    {
+      const std::lock_guard lock(mutex_);
+      wait_until_ += kLongestLoad;
+    }
     auto read = load();
     if (read.ok()) {
-      material_ = std::move(*read);
+      use(std::move(*read));
       used_ = stamps;
-      log_info("reloaded the TLS files", {{"listener", name_}, {"certificate", options_.cert_file}});
-      return material_;
+      return log_info("reloaded the TLS files", {{"listener", name_}, {"certificate", options_.cert_file}});
     }
     if (!repeating_) {
       log_error("the changed TLS files are not valid; still using the old ones",
                 {{"listener", name_}, {"error", read.status().text()}});
     }
     reload_trust(stamps);
-    // This thread may carry heartbeats, and a long revocation list takes a second to read.
+    // The thread that waits may carry heartbeats, and a long revocation list takes a second to read.
     constexpr int64_t kPauseFactor = 100;
     retry_at_ms_ = now_ms + kPauseFactor * (Clock::system().monotonic_ms() - now_ms);
-    return material_;
   }
 
   // An invalid certificate or key of our own must not hold back a revocation.
@@ -254,7 +298,7 @@ class FileContext final : public Context {
     if (stamps[kCaStamp] == used_[kCaStamp] && stamps[kCrlStamp] == used_[kCrlStamp]) return;
     auto read = load(material_.get());
     if (!read.ok()) return;
-    material_ = std::move(*read);
+    use(std::move(*read));
     used_[kCaStamp] = stamps[kCaStamp];
     used_[kCrlStamp] = stamps[kCrlStamp];
     log_info("reloaded only the trusted CAs and the revocation list", {{"listener", name_}});
@@ -441,12 +485,18 @@ class FileContext final : public Context {
   const std::string name_;
   std::string alpn_;  // options_.protocols as ALPN writes them; constant after construction
 
-  std::mutex mutex_;  // guards all below
-  std::shared_ptr<const Material> material_;
-  Stamps used_;             // of the files from which material_ was built
-  Stamps tried_;            // of the files that were read last
-  bool repeating_ = false;  // they were read before, and their faults were logged then
+  std::mutex mutex_;  // guards the next six
+  std::condition_variable look_ended_;
+  std::shared_ptr<const Material> material_;  // only the thread that looks changes it
   int64_t looked_ms_ = 0;
+  bool is_looking_ = false;
+  bool is_slow_ = false;  // the last look took too long, so no connection waits for this one
+  Time wait_until_;
+
+  // These belong to the thread that looks.
+  Stamps used_;              // of the files from which material_ was built
+  Stamps tried_;             // of the files that were read last
+  bool repeating_ = false;   // they were read before, and their faults were logged then
   int64_t retry_at_ms_ = 0;  // for files that have failed, and have not changed since
 };
 
