@@ -188,6 +188,20 @@ TEST_F(SnapshotFiles, What_was_fetched_before_a_restart_is_not_fetched_again) {
   EXPECT_EQ(incoming.bytes_missing(), total - fetched);
 }
 
+TEST_F(SnapshotFiles, A_file_begins_anew_after_a_write_error) {
+  IncomingSnapshot incoming(paths_);
+  const kvdpb::SnapshotManifest manifest = open().snapshot_manifest();
+  ASSERT_TRUE(incoming.begin(manifest).ok());
+  while (incoming.next()->offset == 0) ASSERT_TRUE(incoming.add(read(manifest, *incoming.next())).ok());
+  const std::string part = paths_.incoming_state() + "/" + incoming.next()->name + ".part";
+  fs::remove(part);
+  fs::create_symlink("/dev/full", part);
+  EXPECT_FALSE(incoming.add(read(manifest, *incoming.next())).ok());
+  EXPECT_EQ(incoming.next()->offset, 0U);
+  while (const auto wanted = incoming.next()) ASSERT_TRUE(incoming.add(read(manifest, *wanted)).ok());
+  EXPECT_TRUE(incoming.finish().ok());
+}
+
 class DamagedAfterArrival : public SnapshotFiles {
  protected:
   void fetch_and_damage(IncomingSnapshot& incoming) {

@@ -76,6 +76,11 @@ Status sync_path(const std::string& path) {
   return {};
 }
 
+void drop_from_cache(const std::string& path) {
+  const Descriptor file(path, O_RDONLY);
+  if (file.get() >= 0) (void)::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
+}
+
 Status sync_tree(const std::string& path) {
   std::error_code error;
   fs::recursive_directory_iterator it(path, error);

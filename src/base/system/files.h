@@ -42,6 +42,8 @@ Status list_directory(const std::string& path, std::vector<std::string>* names);
 // Gives `path`, with everything in it, to the owner and group of `directory` when this process is root and that is
 // another user. So a service can use what root creates for it.
 Status give_to_owner_of(const std::string& directory, const std::string& path);
+// Drops the clean pages of the file from the kernel's cache, so that the next read shows what the disk has.
+void drop_from_cache(const std::string& path);
 // XXH3 over the whole file, as checksum() computes it.
 Status checksum_file(const std::string& path, uint64_t* sum);
 

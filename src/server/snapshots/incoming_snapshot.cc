@@ -78,6 +78,7 @@ Status IncomingSnapshot::advance() {
       KV_RETURN_IF_ERROR(remove_durably(part));
       offset_ = 0;
     }
+    is_resumed_ = offset_ > 0;
     return {};
   }
   return {};
@@ -104,33 +105,37 @@ Status IncomingSnapshot::add(const kvdpb::SnapshotPiece& piece) {
   if (piece.data().size() > file.size() - offset_ || (piece.data().empty() && file.size() > 0)) {
     return {Code::kDataLoss, "the snapshot's file " + file.name() + " has the wrong length"};
   }
-  KV_RETURN_IF_ERROR(append_to_file(part, piece.data()));
-  offset_ += piece.data().size();
-  if (hook_) hook_(SnapshotStep::kPieceWritten);
-  if (offset_ < file.size()) return {};
-
-  uint64_t sum = 0;
-  KV_RETURN_IF_ERROR(checksum_file(part, &sum));
-  Status checked;
-  if (sum != piece.file_checksum()) {
-    checked = {Code::kDataLoss, "the snapshot's file " + file.name() + " does not match its checksum"};
-  } else if (store::is_table(file.name())) {
-    checked = store::verify_table(part);  // an older member sends a damaged table with a valid checksum
+  Status status = append_to_file(part, piece.data());
+  if (status.ok()) {
+    offset_ += piece.data().size();
+    if (hook_) hook_(SnapshotStep::kPieceWritten);
+    if (offset_ < file.size()) return {};
+    status = sync_and_check(part, file.name(), piece.file_checksum());
   }
-  if (!checked.ok()) {
-    KV_RETURN_IF_ERROR(remove_durably(part));
+  // The kernel reports a failed write only once, and keeps its bytes in the cache as if the disk had them.
+  if (!status.ok()) {
     offset_ = 0;
-    return checked;
+    KV_RETURN_IF_ERROR(remove_durably(part));
+    return status;
   }
-  const Stopwatch syncing;
-  KV_RETURN_IF_ERROR(sync_path(part));
-  snapshot_metrics().sync_seconds.observe(syncing.seconds());
-  KV_RETURN_IF_ERROR(write_file_durably(sum_path_of(file.name()), std::to_string(sum)));
+  KV_RETURN_IF_ERROR(write_file_durably(sum_path_of(file.name()), std::to_string(piece.file_checksum())));
   KV_RETURN_IF_ERROR(rename_durably(part, path_of(file.name())));
   if (hook_) hook_(SnapshotStep::kFileChecked);
   ++file_;
   offset_ = 0;
   return advance();
+}
+
+Status IncomingSnapshot::sync_and_check(const std::string& part, const std::string& name, uint64_t expected) const {
+  const Stopwatch syncing;
+  KV_RETURN_IF_ERROR(sync_path(part));
+  snapshot_metrics().sync_seconds.observe(syncing.seconds());
+  if (is_resumed_) drop_from_cache(part);  // an earlier process may have seen an error, and ended at that moment
+  uint64_t sum = 0;
+  KV_RETURN_IF_ERROR(checksum_file(part, &sum));
+  if (sum != expected) return {Code::kDataLoss, "the snapshot's file " + name + " does not match its checksum"};
+  // An older member sends a damaged table with a valid checksum.
+  return store::is_table(name) ? store::verify_table(part) : Status();
 }
 
 Status IncomingSnapshot::check_files() const {

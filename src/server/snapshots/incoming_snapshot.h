@@ -4,7 +4,7 @@
 // A file grows as <name>.part. It gets its own name once it is complete, matches its checksum, and is synced. After a
 // crash of the machine a .part may hold anything, which the checksum over the whole file reveals. A complete file may
 // be on disk for hours or days before the last one arrives. So its checksum is kept, and it is checked again at the
-// end.
+// end. A .part is removed after any error of the disk.
 #pragma once
 
 #include <cstdint>
@@ -56,6 +56,7 @@ class IncomingSnapshot {
  private:
   std::string path_of(const std::string& name) const { return paths_.incoming_state() + "/" + name; }
   std::string sum_path_of(const std::string& name) const { return paths_.incoming() + "/" + name + ".sum"; }
+  Status sync_and_check(const std::string& part, const std::string& name, uint64_t expected) const;
   Status check_files() const;
   // Checks how much of the file at `file_` is on disk, and of those after it until one is incomplete.
   Status advance();
@@ -63,8 +64,9 @@ class IncomingSnapshot {
   const SnapshotPaths paths_;
   const SnapshotStepHook hook_;
   kvdpb::SnapshotManifest manifest_;
-  int file_ = 0;         // the first incomplete one
-  uint64_t offset_ = 0;  // ... and how much of it is there
+  int file_ = 0;             // the first incomplete one
+  uint64_t offset_ = 0;      // ... and how much of it is there
+  bool is_resumed_ = false;  // ... and whether an earlier attempt wrote a part of it
 };
 
 }  // namespace kv::server
