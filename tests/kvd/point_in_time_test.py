@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """The archived log, and the restore to a time or a revision. usage: point_in_time_test.py KVD KVCTL"""
 import concurrent.futures
+import base64
 import datetime
 import glob
 import hashlib
@@ -58,6 +59,18 @@ class PointInTime(BackupCase):
 
     def value(self, *how, **env):
         return self.restored(self.place, "k", *how, **env)
+
+    def test_a_replay_frees_the_space_of_what_was_compacted(self):
+        member = self.start("m", *self.flags())
+        archived(member)
+        member.call("/v3/kv/put", {"key": b64("k"), "value": base64.b64encode(os.urandom(1_000_000)).decode()})
+        for _ in range(10):
+            for _ in range(30):
+                revision = member.call("/v3/kv/put", {"key": b64("k"), "ignore_value": True}, 60)["header"]["revision"]
+            member.call("/v3/kv/compaction", {"revision": revision}, 60)
+            archived(member)
+        data = self.restore(self.place)
+        self.assertLess(sum(map(os.path.getsize, glob.glob(f"{data}/state/*.sst"))), 100_000_000)
 
     def test_every_revision_and_time_is_restored_across_a_change_of_leader(self):
         members = cluster(KVD, self.directory, 3, flags=["--unsafe-no-fsync", "--bcrypt-cost=4", "--snapshot-count=4",

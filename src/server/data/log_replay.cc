@@ -1,7 +1,10 @@
 #include "server/data/log_replay.h"
 
 #include <atomic>
+#include <chrono>
+#include <future>
 #include <map>
+#include <memory>
 #include <vector>
 
 #include "server/apply/applier.h"
@@ -49,6 +52,7 @@ class Replayer {
       auto read = decode_log_file(file, ask_(number, {}));
       unreadable = read.status();
       if (read.ok()) KV_RETURN_IF_ERROR(apply(file, &*read));
+      free_compacted_space();
     }
     if (replay_.point.revision && state_.revision().value() > *replay_.point.revision) return passed_revision();
     if (arrived()) return {};
@@ -65,6 +69,22 @@ class Replayer {
 
  private:
   bool arrived() const { return applier_.stopped() || replay_.point.revision == state_.revision().value(); }
+
+  // The replay is much faster than the cluster was. Its garbage must not pile up, or the member's own disk is too
+  // small. The state must have doubled, so the whole work is linear. If this fails, the disk may still suffice.
+  void free_compacted_space() {
+    constexpr uint64_t kLeastBytes = 64 << 20;
+    const store::StoreStats now = state_.stats();
+    if (now.compact_revision == cleaned_.compact_revision ||
+        now.bytes_on_disk < 2 * cleaned_.bytes_on_disk + kLeastBytes)
+      return;
+    const auto compacted = std::make_shared<std::promise<void>>();
+    state_.wait_compacted(now.compact_revision, [compacted](const Status&) { compacted->set_value(); });
+    std::atomic<bool> cancel{false};
+    if (compacted->get_future().wait_for(std::chrono::minutes(1)) == std::future_status::ready)
+      (void)state_.defragment(cancel);
+    cleaned_ = state_.stats();
+  }
 
   // Leases that expire together are one command, with a revision for each.
   Status passed_revision() const {
@@ -133,10 +153,11 @@ class Replayer {
   Alarms alarms_;
   Applier applier_;
   std::multimap<uint64_t, archive::Name> by_last_index_;
-  int64_t file_before_ms_ = 0;   // of the file that is being applied
-  bool undated_ = false;         // the next command may be from before the point, or from after it
-  bool misdated_ = false;        // the same, because its member and the leader disagree
-  int64_t revision_before_ = 0;  // the revision before the last command that was applied
+  store::StoreStats cleaned_ = state_.stats();  // when space was last freed
+  int64_t file_before_ms_ = 0;                  // of the file that is being applied
+  bool undated_ = false;                        // the next command may be from before the point, or from after it
+  bool misdated_ = false;                       // the same, because its member and the leader disagree
+  int64_t revision_before_ = 0;                 // the revision before the last command that was applied
 };
 
 }  // namespace
