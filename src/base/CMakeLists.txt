@@ -1,5 +1,5 @@
 kvd_library(kv_base
-  SOURCES keyed_hash.cc log.cc log_rotation.cc log_writer.cc metrics.cc status.cc url.cc utf8.cc
+  SOURCES keyed_hash.cc log.cc logging/log_rotation.cc logging/log_writer.cc metrics.cc status.cc url.cc utf8.cc
           privilege/pinned_directory.cc privilege/reach.cc privilege/run_as.cc privilege/scratch_directory.cc
           system/access.cc system/file_limit.cc system/files.cc system/machine_memory.cc system/memory_brake.cc system/network.cc
           system/page_cache.cc system/process_metrics.cc system/socket_buffers.cc system/spare_room.cc

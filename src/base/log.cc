@@ -8,8 +8,8 @@
 #include <cstdio>
 #include <memory>
 
-#include "base/log_rotation.h"
-#include "base/log_writer.h"
+#include "base/logging/log_rotation.h"
+#include "base/logging/log_writer.h"
 #include "base/metrics.h"
 #include "base/url.h"
 #include "base/utf8.h"

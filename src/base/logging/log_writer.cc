@@ -1,4 +1,4 @@
-#include "base/log_writer.h"
+#include "base/logging/log_writer.h"
 
 #include <pthread.h>
 

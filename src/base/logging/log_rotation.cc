@@ -1,4 +1,4 @@
-#include "base/log_rotation.h"
+#include "base/logging/log_rotation.h"
 
 #include <spdlog/details/file_helper.h>
 #include <spdlog/sinks/base_sink.h>
