@@ -469,7 +469,8 @@ TEST_F(HttpStreamTest, Web_pages_that_may_not_read_may_not_write_either) {
   EXPECT_NE(served, "403");
   EXPECT_EQ(post("Origin: http://a.example\r\n"), served);
   EXPECT_EQ(post("Origin: http://kv.example:2379\r\n"), served);
-  EXPECT_EQ(post("Origin: http://kv.example:2379\r\nX-Forwarded-Proto: https\r\n"), "403");
+  for (const std::string scheme : {"https", "wss", "HTTPS"})
+    EXPECT_EQ(post("Origin: http://kv.example:2379\r\nX-Forwarded-Proto: " + scheme + "\r\n"), "403");
   EXPECT_EQ(post("Origin: https://kv.example:2379\r\nX-Forwarded-Proto: https\r\n"), served);
 }
 

@@ -5,11 +5,18 @@
 namespace kv::api {
 namespace {
 
+bool begins_in_any_case(std::string_view text, std::string_view start) {
+  return text.size() >= start.size() && strncasecmp(text.data(), start.data(), start.size()) == 0;
+}
+
 bool has_basic_password(const HttpRequest& request) {
-  constexpr std::string_view kScheme = "basic ";
-  const std::string_view authorization = request.header("authorization");
-  return authorization.size() >= kScheme.size() &&
-         strncasecmp(authorization.data(), kScheme.data(), kScheme.size()) == 0;
+  return begins_in_any_case(request.header("authorization"), "basic ");
+}
+
+// To this server, or to its proxy. Traefik says "wss" for a WebSocket.
+bool came_by_tls(const HttpRequest& request) {
+  const std::string_view scheme = request.header("x-forwarded-proto");
+  return request.secure || begins_in_any_case(scheme, "https") || begins_in_any_case(scheme, "wss");
 }
 
 // A browser adds these to the requests of any page: a password that it remembers, and a client certificate.
@@ -46,8 +53,7 @@ bool AccessRules::serves_page(const HttpRequest& request) const {
   const bool reads = request.method == "GET" || request.method == "HEAD" || request.method == "OPTIONS";
   if (reads && request.header("upgrade").empty()) return true;
   // A page that came from this server, or through the same proxy. Any host on the way can fake one without TLS.
-  const bool is_secure = request.secure || request.header("x-forwarded-proto").starts_with("https");
-  if (is_secure && !origin.starts_with("https://")) return false;
+  if (came_by_tls(request) && !origin.starts_with("https://")) return false;
   // A proxy that ends TLS may not say so. The browser does, except for WebSockets.
   if (const std::string_view site = request.header("sec-fetch-site"); !site.empty() && site != "same-origin")
     return false;
