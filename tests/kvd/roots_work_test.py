@@ -520,6 +520,10 @@ class LinksOfTheOwner(WithOwner):
         render = f"--endpoints=127.0.0.1:{self.member.client}", "template", "--once"
         kvctl(*render, f"{template}:{own}").check_returncode()
         self.assertEqual((own.read_text(), os.getxattr(own, name)), ("template", acl))
+        own.write_text("old")
+        os.chown(own, NOBODY, NOBODY)
+        kvctl(*render, "--check", f"rm {own}", f"{template}:{own}").check_returncode()
+        self.assertEqual(os.getxattr(own, name), acl, "also if the old file is gone after the check")
         os.setxattr(self.directory, "system.posix_acl_default", acl)
         kvctl(*render, f"{template}:{plain}").check_returncode()
         self.assertNotIn(name, os.listxattr(plain))

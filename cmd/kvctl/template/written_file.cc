@@ -91,17 +91,23 @@ int create_temporary(const std::string& folder, const std::string& beside, mode_
   return fd;
 }
 
+constexpr const char* kAcl = "system.posix_acl_access";
+
+// Empty if it has none. False sets errno.
+bool read_acl(const std::string& path, std::string* acl) {
+  acl->resize(XATTR_SIZE_MAX);
+  const ssize_t size = ::lgetxattr(path.c_str(), kAcl, acl->data(), acl->size());
+  acl->resize(static_cast<size_t>(std::max<ssize_t>(size, 0)));
+  return size >= 0 || errno == ENODATA || errno == ENOTSUP;
+}
+
 // With an ACL, the group's bits of the mode are only its mask. So a file that loses it is open to its group.
 // The owning group keeps only those of its rights that are in `group_rights`, from 0 to 7.
-bool copy_acl_and_mode(const std::string& from, int to, mode_t mode, mode_t group_rights) {
-  constexpr const char* kAcl = "system.posix_acl_access";
-  std::string acl(XATTR_SIZE_MAX, '\0');
-  const ssize_t size = ::lgetxattr(from.c_str(), kAcl, acl.data(), acl.size());
-  if (size < 0) {
+bool set_acl_and_mode(int to, std::string acl, mode_t mode, mode_t group_rights) {
+  if (acl.empty()) {
     (void)::fremovexattr(to, kAcl);  // the folder's default
     return ::fchmod(to, mode & (~S_IRWXG | group_rights << 3)) == 0;
   }
-  acl.resize(static_cast<size_t>(size));
   posix_acl_xattr_entry entry{};
   for (size_t at = sizeof(posix_acl_xattr_header); at + sizeof entry <= acl.size(); at += sizeof entry) {
     std::memcpy(&entry, &acl[at], sizeof entry);
@@ -192,6 +198,7 @@ Status WrittenFile::write(std::string_view text) {
   if (struct stat above{}; replaces && ::stat(directory_->path().c_str(), &above) == 0 &&
                            (above.st_mode & S_ISVTX) != 0 && old.st_uid != above.st_uid && old.st_uid != ::geteuid())
     return {Code::kFailedPrecondition, path_ + " belongs to another user, in a directory that users share"};
+  if (replaces && !read_acl(pinned_path_, &old_acl_)) return file_error(path_);
   const int fd =
       create_temporary(directory_->path(), fs::path(path_).filename(), replaces ? 0600 : 0644, &temporary_name_);
   if (fd < 0) return file_error(path_);
@@ -219,7 +226,7 @@ bool WrittenFile::set_rights() const {
   // Any other user can keep only a group that it belongs to. Its own group then gets no more than it had.
   const bool keeps_group = ::geteuid() == 0 || ::fchown(fd_, ::geteuid(), old_->st_gid) == 0;
   // Without the set-user-ID bit: the old file may be a hard link to a program of root.
-  return copy_acl_and_mode(pinned_path_, fd_, old_->st_mode & 0777, keeps_group ? S_IRWXO : old_->st_mode & S_IRWXO);
+  return set_acl_and_mode(fd_, old_acl_, old_->st_mode & 0777, keeps_group ? S_IRWXO : old_->st_mode & S_IRWXO);
 }
 
 Status WrittenFile::put_in_place() {

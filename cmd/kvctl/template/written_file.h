@@ -51,6 +51,7 @@ class WrittenFile {
   std::string temporary_name_{};  // while that file exists
   int fd_ = -1;                   // of that file, until it has the rights of the old one
   std::optional<struct stat> old_{};
+  std::string old_acl_{};
   bool has_foreign_link_ = false;
 };
 
