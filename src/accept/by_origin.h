@@ -193,6 +193,17 @@ class ByOrigin {
     return (of_host != nullptr ? *of_host : own->hosts.begin()->line).front();
   }
 
+  // Sends the network that came first to the end, if it has fewer than `many` items and `is_spared` returns true for
+  // its next one. So a few networks in a row at most: the crowd may consist of such.
+  template <typename Predicate>
+  void spare_oldest(size_t many, Predicate is_spared) {
+    constexpr size_t kMostInRow = 8;
+    for (size_t left = std::min(networks_.size(), kMostInRow); left > 0; --left) {
+      if (networks_.begin()->line.size() >= many || !is_spared(*first_of(networks_.begin()).item)) return;
+      networks_.move_to_end(networks_.begin());
+    }
+  }
+
   size_t size_of(uint64_t network) {
     const Network* const found = networks_.find(network);
     return found == nullptr ? 0 : found->size();

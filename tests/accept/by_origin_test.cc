@@ -165,6 +165,17 @@ TEST(ByOrigin, The_networks_of_a_user_count_as_one_site) {
   EXPECT_GE(turns_of({many, {origin_of_user(2, origin_of_text("10.0.7.1"))}})[1], 49);
 }
 
+TEST(ByOrigin, A_spared_network_outlasts_a_crowd_unless_it_has_many_itself) {
+  constexpr size_t kMany = 4;
+  for (const size_t own : {kMany - 1, kMany}) {
+    ByOrigin<int> things;
+    for (size_t i = 0; i < own; ++i) things.add({1, 1}, -1);
+    things.add({2, 1}, 2);
+    things.spare_oldest(kMany, [](int item) { return item < 0; });
+    EXPECT_EQ(things.oldest_or_own({3, 1}, kMany), own < kMany ? 2 : -1);
+  }
+}
+
 TEST(ByOrigin, This_machine_gets_and_keeps_an_eighth_of_the_places_in_any_crowd) {
   const Origin local = origin_of_text("127.0.0.1");
   ByOrigin<int> things;

@@ -63,6 +63,10 @@ void Connection::queue_up() {
   if (!secure()) {
     auto& unheard = thread_.unheard(has_priority());
     if (unheard.size() >= core_->max_unheard) {
+      // Thousands can arrive within one turn, before even the quick lines of these hosts are served.
+      unheard.spare_oldest(kManyUnheard, [this](const TurnMember* one) {
+        return one->origin().is_local() || core_->regulars.contains(one->origin());
+      });
       // A health check may have arrived while this thread was taking over a burst. Reading it frees its place too.
       auto& oldest = static_cast<Connection&>(*unheard.oldest_or_own(origin_, kManyUnheard));
       if (!oldest.read_probe()) oldest.abandon();
