@@ -193,8 +193,8 @@ class ByOrigin {
     return (of_host != nullptr ? *of_host : own->hosts.begin()->line).front();
   }
 
-  // Sends the network that came first to the end, if it has fewer than `many` items and `is_spared` returns true for
-  // its next one. So a few networks in a row at most: the crowd may consist of such.
+  // Call it before oldest_or_own(). It moves the first network to the end if that has fewer than `many` items, and
+  // `is_spared` returns true for its next one. It repeats that only a few times, because a crowd may be all spared.
   template <typename Predicate>
   void spare_oldest(size_t many, Predicate is_spared) {
     constexpr size_t kMostInRow = 8;

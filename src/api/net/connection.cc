@@ -63,7 +63,7 @@ void Connection::queue_up() {
   if (!secure()) {
     auto& unheard = thread_.unheard(has_priority());
     if (unheard.size() >= core_->max_unheard) {
-      // Thousands can arrive within one turn, before even the quick lines of these hosts are served.
+      // Local and regular hosts have lines of their own, but thousands of connections can arrive before their turn.
       unheard.spare_oldest(kManyUnheard, [this](const TurnMember* one) {
         return one->origin().is_local() || core_->regulars.contains(one->origin());
       });
