@@ -22,6 +22,7 @@ namespace kv {
 struct ClientRecord {
   bool has_priority = false;             // see --priority-clients; constant once the connection has calls
   std::atomic<uint64_t> user{0};         // a keyed hash of the first user that a call has proved; 0: none
+  std::atomic<bool> is_vouched{false};   // at a proxy, which knows no users: a member has accepted its credentials
   std::atomic<uint32_t> logins{0};       // that wait for their password to be compared
   std::atomic<bool> new_login{false};    // one has begun since the connection was last asked
   std::atomic<size_t> drawn_bytes{0};    // see DrawnMemory

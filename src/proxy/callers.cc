@@ -62,6 +62,13 @@ client::Metadata with_token(client::Metadata metadata, std::string token) {
 
 Origin origin_of(const CallContext& call) { return IpAddress::of_name(call.peer).value_or(IpAddress()).origin(); }
 
+bool answer_proves_login(std::string_view path, const client::Metadata& metadata) {
+  if (path == "/etcdserverpb.Auth/Authenticate") return true;
+  // Not Watch: its refusals are answers too.
+  const bool needs_login = path.starts_with("/etcdserverpb.KV/") || path.starts_with("/etcdserverpb.Lease/");
+  return needs_login && std::ranges::any_of(metadata, [](const auto& field) { return field.first == "token"; });
+}
+
 void Callers::introduce(Upstream& upstream, const CallContext& call, std::stop_token stop, Then then) {
   auto metadata = metadata_of(call);
   if (!metadata.ok()) return then(metadata.status());

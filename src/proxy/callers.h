@@ -11,6 +11,7 @@
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <string_view>
 #include <unordered_map>
 
 #include "proxy/upstream/upstream.h"
@@ -20,6 +21,10 @@ namespace kv::proxy {
 
 // Where the call comes from. All clients of Unix sockets have one origin.
 Origin origin_of(const CallContext& call);
+
+// Whether a member's successful answer to this call shows that its caller has logged in. `metadata` is what the member
+// gets. While authentication is off, any token passes.
+bool answer_proves_login(std::string_view path, const client::Metadata& metadata);
 
 // Any thread.
 class Callers {

@@ -340,23 +340,26 @@ class ClusterProxy final : public Proxy {
                        answered = std::move(answered)](Result<client::Metadata> metadata) mutable {
       if (!metadata.ok()) return answered(metadata.status(), {}, nullptr);
       request.metadata = *std::move(metadata);
-      if (line == nullptr) return send(upstream, call->connection, std::move(request), nullptr, std::move(answered));
-      turns_.wait(*line, call, stop,
-                  [this, &upstream, connection = call->connection, request = std::move(request),
-                   answered = std::move(answered)](Turn turn) mutable {
-                    if (!turn) return answered(server::errors::canceled(), {}, nullptr);
-                    send(upstream, connection, std::move(request), std::move(turn), std::move(answered));
-                  });
+      if (line == nullptr) return send(upstream, *call, std::move(request), nullptr, std::move(answered));
+      turns_.wait(
+          *line, call, stop,
+          [this, &upstream, call, request = std::move(request), answered = std::move(answered)](Turn turn) mutable {
+            if (!turn) return answered(server::errors::canceled(), {}, nullptr);
+            send(upstream, *call, std::move(request), std::move(turn), std::move(answered));
+          });
     };
     callers_.introduce(upstream, *call, stop, std::move(introduced));
   }
 
-  void send(Upstream& upstream, uint64_t connection, Upstream::Request request, Turn turn, Answered answered) {
-    upstream.call(std::move(request), [this, connection, turn = std::move(turn), answered = std::move(answered)](
-                                          const Status& status, std::string bytes) mutable {
-      callers_.answered(connection, status);
-      answered(status, std::move(bytes), std::move(turn));
-    });
+  void send(Upstream& upstream, const CallContext& call, Upstream::Request request, Turn turn, Answered answered) {
+    auto vouched = answer_proves_login(request.path, request.metadata) ? call.client : nullptr;
+    upstream.call(std::move(request),
+                  [this, connection = call.connection, vouched = std::move(vouched), turn = std::move(turn),
+                   answered = std::move(answered)](const Status& status, std::string bytes) mutable {
+                    if (vouched && status.ok()) vouched->is_vouched = true;
+                    callers_.answered(connection, status);
+                    answered(status, std::move(bytes), std::move(turn));
+                  });
   }
 
   template <typename Plain>

@@ -13,9 +13,9 @@
 namespace kv::proxy {
 namespace {
 
-constexpr size_t kUnreadBytesMax = 4 << 20;  // for a client that reads slowly
+constexpr size_t kUnreadBytesMax = 4 << 20;   // for a client that reads slowly
 constexpr size_t kShortQueueBytes = 8 << 10;  // the same, with Row::short_queue
-constexpr size_t kRequestsMax = 64;          // for a member that does
+constexpr size_t kRequestsMax = 64;           // for a member that does
 constexpr size_t kRequestBytesMax = 256 << 10;
 constexpr size_t kConvertAtOnceBytes = 4 << 10;
 constexpr size_t kFreeRequestBytes = 4 << 10;  // keep-alives pass even when others have used up the budget
@@ -130,6 +130,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
     if (exchange->is_over()) return;
     exchange_ = exchange;
     ticket_ = ticket;
+    if (answer_proves_login(head.path, head.metadata)) vouched_ = stream_->call()->client;
     for (const Request& request : std::exchange(early_requests_, {})) exchange->send(request);
     if (is_half_closed_) exchange->close_output();
   }
@@ -152,6 +153,7 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
 
   void on_message(std::string message) override {
     ticket_.reset();
+    if (const auto client = std::exchange(vouched_, nullptr)) client->is_vouched = true;
     if (stream_->sends_encoded() || message.size() <= kConvertAtOnceBytes) {
       if (pass_on(message, std::move(room_))) exchange_->read_on();
       return;
@@ -181,8 +183,9 @@ class Tunnel final : public Exchange::Listener, public std::enable_shared_from_t
   std::stop_source stop_;
 
   // The upstream's thread owns these.
-  std::shared_ptr<Exchange> exchange_;  // null before the caller's login, and after the end
-  Ticket ticket_;                       // until the first answer
+  std::shared_ptr<Exchange> exchange_;     // null before the caller's login, and after the end
+  Ticket ticket_;                          // until the first answer
+  std::shared_ptr<ClientRecord> vouched_;  // the same: for whom that answer vouches, if for any
   std::vector<Request> early_requests_;
   bool is_half_closed_ = false;
   Room room_;  // for the long message that is arriving

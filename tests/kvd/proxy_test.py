@@ -3,13 +3,16 @@
 And traces: a collector gets the spans of calls."""
 import collections
 import contextlib
+import http.client
 import itertools
 import json
 import os
 import re
+import select
 import shutil
 import signal
 import socket
+import statistics
 import subprocess
 import threading
 import time
@@ -377,6 +380,44 @@ class Proxy(ProxyCase):
         for name in "Grpc-Metadata-Authorization", "Grpc-Metadata-Token", "Authorization":
             self.assertEqual(call("/v3/kv/range", read, {name: token})[0], 200, name)
             self.assertIn("user name is empty", call("/v3/kv/range", read)[1], name)
+
+    def test_a_caller_whose_token_a_member_has_accepted_passes_a_crowd_of_strangers(self):
+        def connect(source):
+            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=120, source_address=(source, 0))
+            return self.enterContext(contextlib.closing(connection))
+
+        def ask(connection, token, path="/v3/kv/range", body='{"key":"YQ=="}'):
+            connection.request("POST", path, body, {"Authorization": token})
+
+        def status(connection):
+            with connection.getresponse() as answer:
+                return answer.read() and answer.status
+
+        member = self.member("--bcrypt-cost=4")
+        token = self.enable_auth(member)
+        proxy = self.proxy(member, "--memory-budget=2GiB")
+        crowd = [connect(f"127.{1 + number // 256}.{number % 256}.1") for number in range(800)]
+        for stranger in crowd:
+            ask(stranger, "made.1")
+            self.assertEqual(status(stranger), 401)
+        ask(user := connect("127.200.0.1"), token)
+        self.assertEqual(status(user), 200)
+
+        def strangers_answered_first():
+            proxy.send_signal(signal.SIGSTOP)
+            answered = select.poll()
+            for stranger in crowd:  # each takes a millisecond to refuse
+                ask(stranger, "made.1", "/v3/kv/txn", '{"success":[' + "{}," * 20_000 + "x")
+                answered.register(stranger.sock, select.POLLIN)
+            ask(user, token)
+            proxy.send_signal(signal.SIGCONT)
+            self.assertEqual(status(user), 200)
+            count = len(answered.poll(0))
+            self.assertEqual({status(stranger) for stranger in crowd}, {400})
+            return count
+
+        # The proxy goes on while this test or the member waits for a core. And a stranger can be lucky too.
+        self.assertLess(statistics.median(strangers_answered_first() for _ in range(7)), len(crowd) / 4)
 
     def test_http_basic(self):
         member = self.member("--bcrypt-cost=4")

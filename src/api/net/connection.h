@@ -63,6 +63,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
   }
   bool has_priority() const override { return client_->has_priority; }
   uint64_t user() const override { return client_->user.load(std::memory_order_relaxed); }
+  bool is_vouched() const override { return client_->is_vouched.load(std::memory_order_relaxed); }
   bool is_probing() const override {
     return client_->probes.load(std::memory_order_relaxed) && state_ == State::kTalking && !blocked_ &&
            !session_->idle();

@@ -157,7 +157,7 @@ bool IoThread::has_crowd() const { return hosts_in_line() >= kHostsOfCrowd; }
 
 IoThread::Lane IoThread::lane_of(const TurnMember& member) const {
   if (member.has_priority()) return kPriority;
-  const Lane usual = member.has_user() ? kUsers : kOthers;
+  const Lane usual = member.has_user() || member.is_vouched() ? kUsers : kOthers;
   const size_t hosts = lines_[usual].hosts();
   if (hosts < kHostsOfCrowd) return usual;
   if (member.origin().is_local()) return kLocal;

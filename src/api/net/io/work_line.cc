@@ -49,6 +49,7 @@ class WorkLine::Backlog final : public TurnMember {
   const Origin& origin() const override { return origin_; }
   TurnDebt* debt() const override { return debt_.get(); }
   bool has_priority() const override { return client_ && client_->has_priority; }
+  bool is_vouched() const override { return client_ && client_->is_vouched.load(std::memory_order_relaxed); }
   uint64_t user() const override { return client_ ? client_->user.load(std::memory_order_relaxed) : 0; }
 
  private:
