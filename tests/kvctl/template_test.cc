@@ -43,10 +43,32 @@ TEST(Template, An_endless_one_ends_at_its_limit_or_when_it_is_stopped) {
   const auto nodes = parse_template("{{range seq 1 99999}}{{range seq 1 99999}}{{end}}{{end}}");
   ASSERT_TRUE(nodes.ok());
   EXPECT_EQ(render_template(*nodes, {}, {.cpu_time = std::chrono::milliseconds(10)}).status().text(),
-            "line 1: this range takes too long: is a value very large?");
+            "line 1: this takes too long: is a value or a key very large?");
   std::stop_source source;
   source.request_stop();
   EXPECT_EQ(render_template(*nodes, {}, {.stop = source.get_token()}).status().text(), "line 1: interrupted");
+}
+
+TEST(Template, Patterns_are_those_of_confd) {
+  const TemplateKeys keys = {{"/a1", "1"}, {"/a2", "2"},     {"/a/3", "3"}, {"/a*", "4"},
+                             {"/[a", "5"}, {"/\xff\n", "6"}, {"/a.", "7"}};
+  const std::pair<std::string, std::string> cases[] = {
+      {"/a?", "[4 7 1 2]"}, {"/a[1-2]", "[1 2]"}, {"/a[^1]", "[4 7 2]"}, {"/a[!1-2.]", "[4]"},
+      {R"(/a\*)", "[4]"},   {"/[a", "[5]"},       {"/*/*", "[3]"},       {"/a.", "[7]"},
+      {"/a[2-1]", "[]"},    {"/[^a[]*", "[6]"},   {"/a[^x]3", "[]"},     {"/\xff*", "[6]"}};
+  for (const auto& [pattern, expected] : cases)
+    EXPECT_EQ(*render_template(*parse_template("{{getvs `" + pattern + "`}}"), keys), expected) << pattern;
+}
+
+TEST(Template, Names_of_keys_make_no_pattern_slow) {
+  TemplateKeys keys = {{"/s/*" + std::string(3900, '[') + "b/x", ""}};
+  for (int i = 0; i < 10; ++i) keys.emplace("/s/" + std::to_string(i) + std::string(3990, '[') + "/x", "v");
+  const auto nodes = parse_template(R"({{range lsdir "/s"}}{{range getvs (printf "/s/%s/*" .)}}{{.}}{{end}}{{end}})");
+  ASSERT_TRUE(nodes.ok());
+  const auto out = render_template(*nodes, keys);
+  ASSERT_TRUE(out.ok()) << out.status().text();
+  EXPECT_EQ(*out, std::string(10, 'v'));
+  EXPECT_FALSE(render_template(*parse_template(R"({{getvs "/s/*/*"}})"), keys, {.cpu_time = {}}).ok());
 }
 
 TEST(Template, A_range_outlives_the_variable_that_it_came_from) {

@@ -1,6 +1,5 @@
 #include "kvctl/template/functions.h"
 
-#include <fnmatch.h>
 #include <re2/re2.h>
 #include <unistd.h>
 
@@ -26,7 +25,9 @@ struct BadCall : std::runtime_error {
 // The arguments of a call, with the errors that a wrong one gives.
 class Given {
  public:
-  explicit Given(const std::vector<TemplateValue>& values) : values_(values) {}
+  Given(const std::vector<TemplateValue>& values, absl::FunctionRef<void()> check) : values_(values), check_(check) {}
+
+  void check_limits() const { check_(); }
 
   size_t size() const { return values_.size(); }
   const Json& operator[](size_t i) const {
@@ -50,6 +51,7 @@ class Given {
 
  private:
   const std::vector<TemplateValue>& values_;
+  const absl::FunctionRef<void()> check_;
 };
 
 using Function = std::function<Json(const Given&, const TemplateKeys&)>;
@@ -71,13 +73,44 @@ Json value_of(const Given& given, const TemplateKeys& keys) {
   throw BadCall("there is no key " + go_quote(key) + "; a second argument would be its default");
 }
 
+// The pattern of confd, which is that of Go's path.Match, for RE2. fnmatch(3) can take cubic time, and key names are
+// often a part of the pattern. A bracket that is not closed stands for itself.
+std::string regex_of_pattern(std::string_view pattern) {
+  std::string regex;
+  const size_t last_close = pattern.rfind(']');
+  bool in_class = false;
+  for (size_t at = 0; at < pattern.size(); ++at) {
+    const char c = pattern[at];
+    if (c == '\\' && at + 1 < pattern.size()) {
+      regex += RE2::QuoteMeta(std::string(1, pattern[++at]));
+    } else if (in_class && (c == ']' || c == '-')) {
+      regex += c;
+      in_class = c == '-';
+    } else if (!in_class && c == '[' && last_close != pattern.npos && at < last_close) {
+      in_class = true;
+      const bool is_negated = pattern[at + 1] == '^' || pattern[at + 1] == '!';
+      regex += is_negated ? "[^/" : "[";
+      at += is_negated;
+    } else if (!in_class && (c == '*' || c == '?')) {
+      regex += c == '*' ? "[^/]*" : "[^/]";
+    } else {
+      regex += RE2::QuoteMeta(std::string(1, c));
+    }
+  }
+  return regex;
+}
+
+// A pattern that is not valid matches nothing.
 template <typename Take>
 void each_match(const Given& given, const TemplateKeys& keys, Take take) {
   const std::string pattern = given.text(0);
-  for (const auto& [key, value] : keys) {
-    // fnmatch() would judge such a key by its beginning.
-    if (key.find('\0') != key.npos) continue;
-    if (::fnmatch(pattern.c_str(), key.c_str(), FNM_PATHNAME) == 0) take(key, value);
+  const std::string prefix = pattern.substr(0, pattern.find_first_of("*?[\\"));
+  RE2::Options options(RE2::Quiet);
+  options.set_encoding(RE2::Options::EncodingLatin1);  // keys are bytes
+  const RE2 regex(regex_of_pattern(pattern), options);
+  for (auto at = keys.lower_bound(prefix); regex.ok() && at != keys.end() && at->first.starts_with(prefix); ++at) {
+    given.check_limits();
+    if (RE2::FullMatch(at->first, regex)) take(at->first, at->second);
   }
 }
 
@@ -207,12 +240,17 @@ Json split_text(const Given& given, const TemplateKeys&) {
   return parts;
 }
 
+void check_size(const std::string& text) {
+  if (text.size() > kMaxTemplateTextBytes) throw BadCall("the result is too large");
+}
+
 std::string joined(const Given& given) {
   std::string out;
   const std::string by = given.text(1);
   for (const Json& part : given.list(0)) {
     if (&part != &given.list(0).front()) out += by;
     out += template_text(part);
+    check_size(out);
   }
   return out;
 }
@@ -224,7 +262,7 @@ std::string replaced(const Given& given) {
   size_t done = 0;
   for (size_t at = 0; !from.empty() && left-- != 0 && (at = text.find(from, done)) != text.npos;
        done = at + from.size())
-    out.append(text, done, at - done).append(to);
+    check_size(out.append(text, done, at - done).append(to));
   return out.append(text, done);
 }
 
@@ -391,11 +429,11 @@ bool template_truth(const Json& value) {
 }
 
 std::optional<Result<Json>> call_template_function(std::string_view name, const std::vector<TemplateValue>& arguments,
-                                                   const TemplateKeys& keys) {
+                                                   const TemplateKeys& keys, absl::FunctionRef<void()> check_limits) {
   const auto found = functions().find(name);
   if (found == functions().end()) return std::nullopt;
   try {
-    return Result<Json>(found->second(Given(arguments), keys));
+    return Result<Json>(found->second(Given(arguments, check_limits), keys));
   } catch (const BadCall& bad) {
     return Result<Json>(invalid_argument(std::string(name) + ": " + bad.what()));
   }

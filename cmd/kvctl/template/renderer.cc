@@ -11,8 +11,6 @@
 namespace kv::kvctl {
 namespace {
 
-constexpr size_t kMaxBytes = 256 << 20;
-
 // Caught by render_template().
 struct RenderError : std::runtime_error {
   using std::runtime_error::runtime_error;
@@ -93,12 +91,13 @@ class Renderer {
 
   void check_limits(size_t line) const {
     if (limits_.stop.stop_requested()) fail(line, "interrupted");
-    if (thread_cpu_time() - began_ > limits_.cpu_time) fail(line, "this range takes too long: is a value very large?");
+    if (thread_cpu_time() - began_ > limits_.cpu_time)
+      fail(line, "this takes too long: is a value or a key very large?");
   }
 
   void write(size_t line, const std::string& text) {
     out_ += text;
-    if (out_.size() > kMaxBytes) fail(line, "the result is too large");
+    if (out_.size() > kMaxTemplateTextBytes) fail(line, "the result is too large");
   }
   // Nothing in place of a value would be a broken file.
   void write_value(const TemplateNode& node, const Json& value) {
@@ -155,7 +154,7 @@ class Renderer {
     }
     std::vector<TemplateValue> arguments;
     for (const Expression& argument : expression.arguments) arguments.push_back(value_of(argument, dot));
-    auto value = call_template_function(expression.name, arguments, keys_);
+    auto value = call_template_function(expression.name, arguments, keys_, [&] { check_limits(expression.line); });
     if (!value) fail(expression.line, "there is no function " + expression.name);
     if (!value->ok()) fail(expression.line, value->status().text());
     return make_value(*std::move(*value));

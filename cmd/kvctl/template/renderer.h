@@ -10,7 +10,8 @@
 
 namespace kv::kvctl {
 
-// A value can make a range very long, and other templates wait meanwhile. Both are checked before each element.
+// A value can make a range very long, and other templates wait meanwhile. Both are checked before each element, and
+// before each key that a pattern is tried on.
 struct RenderLimits {
   std::stop_token stop{};
   std::chrono::milliseconds cpu_time = std::chrono::seconds(30);
