@@ -16,7 +16,10 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/metrics.h"
+#include "base/stopwatch.h"
+#include "base/system/thread.h"
 #include "tls/cipher_suites.h"
 #include "tls/files.h"
 #include "tls/handle.h"
@@ -149,12 +152,11 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
   Status open() {
     KV_RETURN_IF_ERROR(check());
     const Stamps stamps = look();
-    auto read = load();
+    auto read = load(/*repeats=*/false);
     if (!read.ok()) return read.status();
     const std::lock_guard lock(mutex_);
-    material_ = std::move(*read);
-    used_ = tried_ = stamps;
-    looked_ms_ = Clock::system().monotonic_ms();
+    loaded_ = {.material = std::move(*read), .used = stamps, .tried = stamps};
+    next_look_ = std::chrono::steady_clock::now() + std::chrono::milliseconds(kLookEveryMs);
     return {};
   }
 
@@ -187,6 +189,15 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
   using Time = std::chrono::steady_clock::time_point;
   // How long connections wait for the times of the files, and then for reading changed ones.
   static constexpr std::chrono::milliseconds kLongestLook{500}, kLongestLoad{5000};
+  // When a look that hangs is replaced. Its thread stays, so the time doubles.
+  static constexpr std::chrono::seconds kFirstPatience{10}, kMostPatience{600};
+
+  struct Loaded {
+    std::shared_ptr<const Material> material;
+    Stamps used;              // of the files from which that was built
+    Stamps tried;             // of the files that were read last
+    int64_t retry_at_ms = 0;  // for files that have failed, and have not changed since
+  };
 
   Stamps look() const {
     const Options& o = options_;
@@ -231,28 +242,38 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
   std::shared_ptr<const Material> current() {
     std::unique_lock lock(mutex_);
     std::thread looker;
-    if (!is_looking_ && Clock::system().monotonic_ms() - looked_ms_ >= kLookEveryMs) looker = begin_look();
-    while (is_looking_ && !is_slow_ && std::chrono::steady_clock::now() < wait_until_)
+    if (std::chrono::steady_clock::now() >= next_look_) looker = begin_look();
+    while (is_looking_ && std::chrono::steady_clock::now() < wait_until_)
       look_ended_.wait_until(lock, Time(wait_until_));
-    if (is_looking_ && !std::exchange(is_slow_, true))
-      log_warning("the TLS files are slow to read, or hang; still using the old ones", {{"listener", name_}});
-    if (looker.joinable()) is_looking_ ? looker.detach() : looker.join();
-    return material_;
+    if (looker.joinable() && is_looking_) {
+      if (const auto suppressed = slow_log_.next())
+        log_warning("the TLS files are slow to read, or hang; still using the old ones",
+                    {{"listener", name_}, {"suppressed", *suppressed}});
+      looker.detach();
+    }
+    if (looker.joinable()) looker.join();
+    return loaded_.material;
   }
 
-  // Needs mutex_.
+  // Needs mutex_. A look may hang for good although the folder has been mounted anew, so a later one replaces it.
   std::thread begin_look() {
-    looked_ms_ = Clock::system().monotonic_ms();
-    wait_until_ = std::chrono::steady_clock::now() + kLongestLook;
+    const Time now = std::chrono::steady_clock::now();
+    patience_ = is_looking_ ? std::min(2 * patience_, kMostPatience) : kFirstPatience;
+    next_look_ = now + patience_;
     try {
-      std::thread looker([self = shared_from_this()] {
-        self->reload_if_changed();
+      std::thread looker([self = shared_from_this(), number = looks_ + 1, loaded = loaded_]() mutable {
+        name_this_thread("kvd-tls-files");
+        self->reload_if_changed(number, loaded);
         const std::lock_guard lock(self->mutex_);
+        if (number != self->looks_) return;
+        std::swap(self->loaded_, loaded);
         self->is_looking_ = false;
-        self->is_slow_ = std::chrono::steady_clock::now() >= self->wait_until_;
+        self->next_look_ = std::chrono::steady_clock::now() + std::chrono::milliseconds(kLookEveryMs);
         self->look_ended_.notify_all();
       });
+      ++looks_;
       is_looking_ = true;
+      wait_until_ = now + kLongestLook;
       return looker;
     } catch (const std::system_error& error) {
       log_warning("can't look for new TLS files", {{"listener", name_}, {"error", error.what()}});
@@ -260,52 +281,49 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
     }
   }
 
-  void use(std::shared_ptr<const Material> material) {
-    const std::lock_guard lock(mutex_);
-    material_.swap(material);
-  }
-
-  void reload_if_changed() {
+  // On the thread of look `number`, with its own copy of `loaded`.
+  void reload_if_changed(uint64_t number, Loaded& loaded) {
     const Stamps stamps = look();
-    const int64_t now_ms = Clock::system().monotonic_ms();
-    // The same files may work now: a failure can come from permissions, or from too many open files.
-    repeating_ = stamps == tried_;
-    // Recorded before the files are read: a change during the read is detected at the next check.
-    tried_ = stamps;
-    if (stamps == used_ || (repeating_ && now_ms < retry_at_ms_)) return;
+    // The same files may work now: a failure can come from permissions, or from too many open files. `tried` is
+    // recorded before the files are read, so a change during the read is detected at the next check.
+    const bool repeats = std::exchange(loaded.tried, stamps) == stamps;
+    if (stamps == loaded.used || (repeats && Clock::system().monotonic_ms() < loaded.retry_at_ms)) return;
     {
       const std::lock_guard lock(mutex_);
-      wait_until_ += kLongestLoad;
+      if (number != looks_) return;
+      if (!repeats) wait_until_ += kLongestLoad;
     }
-    auto read = load();
-    if (read.ok()) {
-      use(std::move(*read));
-      used_ = stamps;
+    const auto began = thread_cpu_time();
+    if (auto read = load(repeats); read.ok()) {
+      loaded.material = std::move(*read);
+      loaded.used = stamps;
       return log_info("reloaded the TLS files", {{"listener", name_}, {"certificate", options_.cert_file}});
-    }
-    if (!repeating_) {
+    } else if (!repeats) {
       log_error("the changed TLS files are not valid; still using the old ones",
                 {{"listener", name_}, {"error", read.status().text()}});
     }
-    reload_trust(stamps);
-    // The thread that waits may carry heartbeats, and a long revocation list takes a second to read.
-    constexpr int64_t kPauseFactor = 100;
-    retry_at_ms_ = now_ms + kPauseFactor * (Clock::system().monotonic_ms() - now_ms);
+    reload_trust(repeats, loaded);
+    // A long revocation list takes a second to parse. Waiting for a disk does not count: that may be over now.
+    constexpr int kPauseFactor = 100;
+    const auto pause = std::chrono::ceil<std::chrono::milliseconds>(kPauseFactor * (thread_cpu_time() - began));
+    loaded.retry_at_ms = Clock::system().monotonic_ms() + pause.count();
   }
 
   // An invalid certificate or key of our own must not hold back a revocation.
-  void reload_trust(const Stamps& stamps) {
-    if (stamps[kCaStamp] == used_[kCaStamp] && stamps[kCrlStamp] == used_[kCrlStamp]) return;
-    auto read = load(material_.get());
+  void reload_trust(bool repeats, Loaded& loaded) const {
+    const Stamps& stamps = loaded.tried;
+    if (stamps[kCaStamp] == loaded.used[kCaStamp] && stamps[kCrlStamp] == loaded.used[kCrlStamp]) return;
+    auto read = load(repeats, loaded.material.get());
     if (!read.ok()) return;
-    use(std::move(*read));
-    used_[kCaStamp] = stamps[kCaStamp];
-    used_[kCrlStamp] = stamps[kCrlStamp];
+    loaded.material = std::move(*read);
+    loaded.used[kCaStamp] = stamps[kCaStamp];
+    loaded.used[kCrlStamp] = stamps[kCrlStamp];
     log_info("reloaded only the trusted CAs and the revocation list", {{"listener", name_}});
   }
 
+  // `repeats`: these files were read before, and their faults were logged then.
   // With `old`, our own certificates and keys are taken from there, not from their files.
-  Result<std::shared_ptr<const Material>> load(const Material* old = nullptr) const {
+  Result<std::shared_ptr<const Material>> load(bool repeats, const Material* old = nullptr) const {
     auto made = std::make_shared<Material>();
     std::vector<X509Ptr> trusted;
     if (!options_.trusted_ca_file.empty()) {
@@ -317,7 +335,7 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
       auto read = read_revocation_lists(options_.crl_file);
       if (!read.ok()) return read.status();
       made->rules.revoked = std::move(*read);
-      KV_RETURN_IF_ERROR(check_lists(made->rules.revoked, trusted));
+      KV_RETURN_IF_ERROR(check_lists(made->rules.revoked, trusted, repeats));
       KV_RETURN_IF_ERROR(add_under_signers_names(made->rules.revoked, trusted));
     }
     made->rules.allowed_cns = options_.allowed_cns;
@@ -331,7 +349,7 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
       SSL_CTX_set_ex_data(context, rules_index(), &made->rules);
     }
     if (!options_.cert_file.empty()) {
-      KV_RETURN_IF_ERROR(set_certificates(*made, old));
+      KV_RETURN_IF_ERROR(set_certificates(*made, old, repeats));
       made->ca_end = end_of_ca(trusted, SSL_CTX_get0_certificate(made->accepting.get()));
     }
 
@@ -388,18 +406,19 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
     return {};
   }
 
-  Status set_certificates(const Material& made, const Material* old) const {
+  Status set_certificates(const Material& made, const Material* old, bool repeats) const {
     if (old != nullptr) {
       KV_RETURN_IF_ERROR(copy_certificate(old->accepting.get(), made.accepting.get()));
       return copy_certificate(old->dialling.get(), made.dialling.get());
     }
-    KV_RETURN_IF_ERROR(set_certificate(made.accepting.get(), options_.cert_file, options_.key_file));
+    KV_RETURN_IF_ERROR(set_certificate(made.accepting.get(), options_.cert_file, options_.key_file, repeats));
     const bool own = !options_.client_cert_file.empty();
     return set_certificate(made.dialling.get(), own ? options_.client_cert_file : options_.cert_file,
-                           own ? options_.client_key_file : options_.key_file);
+                           own ? options_.client_key_file : options_.key_file, repeats);
   }
 
-  Status set_certificate(SSL_CTX* context, const std::string& cert_file, const std::string& key_file) const {
+  Status set_certificate(SSL_CTX* context, const std::string& cert_file, const std::string& key_file,
+                         bool repeats) const {
     const auto chain = read_certificates(cert_file);
     if (!chain.ok()) return chain.status();
     const auto key = read_key(key_file);
@@ -418,7 +437,7 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
       return invalid_argument("TLS: the key of \"" + key_file + "\" does not belong to the certificate of \"" +
                               cert_file + "\"");
     }
-    if (repeating_) return {};
+    if (repeats) return {};
     if (X509_cmp_current_time(X509_get0_notAfter(chain->front().get())) < 0) {
       log_warning("the TLS certificate has expired",
                   {{"listener", name_}, {"file", cert_file}, {"subject", subject_of(chain->front().get())}});
@@ -455,7 +474,7 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
   }
 
   // Checks that each list issued by a trusted CA is signed by that CA. Lists of other issuers can't be checked.
-  Status check_lists(const std::vector<CrlPtr>& lists, const std::vector<X509Ptr>& trusted) const {
+  Status check_lists(const std::vector<CrlPtr>& lists, const std::vector<X509Ptr>& trusted, bool repeats) const {
     for (const CrlPtr& list : lists) {
       const bool named = std::ranges::any_of(trusted, [&list](const X509Ptr& ca) {
         return X509_NAME_cmp(X509_get_subject_name(ca.get()), X509_CRL_get_issuer(list.get())) == 0;
@@ -465,7 +484,7 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
       const auto has_signed = [&list](const X509Ptr& ca) { return is_signed_under_its_name(list.get(), ca.get()); };
       const bool is_misnamed = !named && !is_signed && std::ranges::any_of(trusted, has_signed);
       ERR_clear_error();
-      if (!named && !is_signed && !is_misnamed && !repeating_) {
+      if (!named && !is_signed && !is_misnamed && !repeats) {
         log_warning("a revocation list can't be checked, because its issuer is not among the trusted CAs",
                     {{"listener", name_}, {"file", options_.crl_file}});
       }
@@ -473,7 +492,7 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
         return invalid_argument("TLS file \"" + options_.crl_file + "\": a list is not signed by the CA that it names");
       }
       const ASN1_TIME* const next = X509_CRL_get0_nextUpdate(list.get());
-      if (!repeating_ && next != nullptr && X509_cmp_current_time(next) < 0) {
+      if (!repeats && next != nullptr && X509_cmp_current_time(next) < 0) {
         log_warning("the revocation list is out of date; still using it",
                     {{"listener", name_}, {"file", options_.crl_file}});
       }
@@ -485,19 +504,15 @@ class FileContext final : public Context, public std::enable_shared_from_this<Fi
   const std::string name_;
   std::string alpn_;  // options_.protocols as ALPN writes them; constant after construction
 
-  std::mutex mutex_;  // guards the next six
+  std::mutex mutex_;  // guards all below
   std::condition_variable look_ended_;
-  std::shared_ptr<const Material> material_;  // only the thread that looks changes it
-  int64_t looked_ms_ = 0;
-  bool is_looking_ = false;
-  bool is_slow_ = false;  // the last look took too long, so no connection waits for this one
+  Loaded loaded_;
+  uint64_t looks_ = 0;       // only the last one counts
+  bool is_looking_ = false;  // that one has not ended
   Time wait_until_;
-
-  // These belong to the thread that looks.
-  Stamps used_;              // of the files from which material_ was built
-  Stamps tried_;             // of the files that were read last
-  bool repeating_ = false;   // they were read before, and their faults were logged then
-  int64_t retry_at_ms_ = 0;  // for files that have failed, and have not changed since
+  Time next_look_;
+  std::chrono::seconds patience_{};  // with that one
+  LogLimit slow_log_;
 };
 
 // The metric of all contexts that are alive.

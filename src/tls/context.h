@@ -4,7 +4,8 @@
 // sizes at most once per kLookEveryMs. Existing connections are not affected. Invalid new files (half written, a key
 // that does not match) are reported once, and the previous ones stay in use; so a rotation may replace the certificate
 // and the key one after the other. They are tried again at each check. Valid new CAs and revocation lists are used
-// meanwhile. Files that hang delay handshakes once, by 0.5 s, or by 5.5 s if they have just changed.
+// meanwhile. A check that hangs delays handshakes by 0.5 s, or by 5.5 s if the files have just changed. Another one
+// replaces it after 10 s, and then after twice as long each time.
 //
 // Sessions are never resumed, so every connection is checked against the revocation list that is current
 // when it begins.

@@ -5,7 +5,6 @@ Usage: tls_abuse_test.py KVD KVCTL
 """
 import collections
 import contextlib
-import ctypes
 import glob
 import http.client
 import itertools
@@ -24,6 +23,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+from hanging_mount import let_hang
 from tls_case import PATIENCE_S, TlsCase, eventually, free_ports
 
 ALERT, HANDSHAKE = 21, 22
@@ -254,20 +254,15 @@ class TlsAbuse(TlsCase):
         self.assertTrue(eventually(lambda: self.curl(url, who=carol).returncode != 0))
 
     def test_a_folder_of_tls_files_that_hangs_stops_no_connection(self):
-        libc, folder = ctypes.CDLL(None), Path(self.directory, "tls")
-        folder.mkdir()
-        cert, key = (shutil.copy(file, folder) for file in self.server[:2])
-        url = f"https://localhost:{self.start(cert_file=cert, key_file=key)}/version"
-        try:
-            fuse = os.open("/dev/fuse", os.O_RDWR)  # no process answers there
-        except OSError:
-            self.skipTest("needs FUSE")
-        self.addCleanup(os.close, fuse)
-        if libc.mount(b"x", bytes(folder), b"fuse", 0, f"fd={fuse},rootmode=40000,user_id=0,group_id=0".encode()) != 0:
-            self.skipTest("needs the right to mount")
-        self.addCleanup(libc.umount2, bytes(folder), 2)  # MNT_DETACH
-        self.assertTrue(eventually(lambda: self.curl(url).check_returncode() or "slow to read, or hang" in self.said()))
-        self.assertIn("etcdserver", self.curl(url).stdout)
+        (folder := Path(self.directory, "tls")).mkdir()
+        crl, dave = shutil.copy(self.ca.revoke(), folder), self.ca.issue("dave", cn="dave", hosts=())
+        url = f"https://localhost:{self.serve_known(client_crl_file=crl)}/version"
+        mount_anew = let_hang(self, folder)
+        self.assertTrue(eventually(lambda: self.curl(url, who=dave).check_returncode() or "slow to read, or hang" in self.said()))
+        self.assertIn("etcdserver", self.curl(url, who=dave).stdout)
+        mount_anew()
+        os.rename(self.ca.revoke("dave"), crl)
+        self.assertTrue(eventually(lambda: self.curl(url, who=dave).returncode != 0), "the look that still hangs is replaced")
 
     def test_a_chain_leads_through_cas_only(self):
         def issue(name, issuer, extension):
