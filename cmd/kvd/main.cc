@@ -239,6 +239,7 @@ int run(kvd::Config config, char* const* argv) {
   sigaddset(&signals, SIGUSR2);
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
+  std::signal(SIGXFSZ, SIG_IGN);  // a log that reaches `ulimit -f` must not end the member
 
   if (is_proxy(config)) return run_as_proxy(config, signals);
   auto ports = reserve_ports(config);

@@ -1,6 +1,6 @@
 #include "server/member_metrics.h"
 
-#include <filesystem>
+#include <chrono>
 #include <map>
 #include <system_error>
 #include <utility>
@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/system/process_metrics.h"
+#include "base/system/thread.h"
 #include "server/guards/maintenance_metrics.h"
 #include "server/member.h"
 #include "server/members/membership.h"
@@ -22,6 +23,8 @@ using Samples = std::vector<Sample>;
 std::vector<std::shared_ptr<void>> process_metrics() { return serve_process_metrics(Metrics::global()); }
 
 constexpr int64_t kStatsKeptMs = 10;
+constexpr int64_t kDisksKeptMs = 250;
+constexpr std::chrono::milliseconds kLongestMeasuring{500};
 
 // 1 for each alarm of the cluster. This member's own are 0 until they are raised, so that the metric always exists.
 Samples alarm_samples(const Alarms& alarms, uint64_t self) {
@@ -75,7 +78,7 @@ void MemberMetrics::serve_consensus() {
   gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.",
         [&s] { return static_cast<double>(s.calls.size()); });
   gauge("kvd_raft_term", "The raft term.", [&s] { return static_cast<double>(s.term.load()); });
-  gauge("kvd_log_bytes", "Bytes of the raft log on disk.", [&s] { return static_cast<double>(s.log.bytes_on_disk()); });
+  gauge("kvd_log_bytes", "Bytes of the raft log on disk.", [this] { return static_cast<double>(disks().log_bytes); });
 }
 
 void MemberMetrics::serve_store() {
@@ -111,14 +114,38 @@ const store::StoreStats& MemberMetrics::stats() {
   return stats_;
 }
 
+MemberMetrics::Disks MemberMetrics::measure_disks() const {
+  const auto free_at = [](const std::string& path) { return disk_room(path).value_or(DiskRoom{}).free_bytes; };
+  const uint64_t for_state = free_at(sources_.data_dir);
+  return {.log_bytes = sources_.log.bytes_on_disk(),
+          .free_for_state = for_state,
+          .free_nearest_alarm = sources_.space.is_of_log_disk() ? free_at(sources_.data_dir + "/log") : for_state};
+}
+
+// The caller is an I/O thread, and a network mount may hang. So another thread asks, and the caller waits only once.
+const MemberMetrics::Disks& MemberMetrics::disks() {
+  const auto take_within = [this](std::chrono::milliseconds time) {
+    if (measuring_.wait_for(time) == std::future_status::ready) disks_ = measuring_.get();
+  };
+  if (measuring_.valid()) take_within({});
+  if (measuring_.valid() || Clock::system().monotonic_ms() < disks_until_ms_) return disks_;
+  try {
+    measuring_ = std::async(std::launch::async, [this] {
+      name_this_thread("kvd-disks");
+      return measure_disks();
+    });
+    take_within(kLongestMeasuring);
+  } catch (const std::system_error&) {  // there is no thread now
+  }
+  disks_until_ms_ = Clock::system().monotonic_ms() + kDisksKeptMs;
+  return disks_;
+}
+
 // The size that the data may reach. Without a quota that is what fits on the disk. Alerts that compare the size with
 // the quota (etcd's do) then warn of a disk that fills up.
 double MemberMetrics::quota_bytes() {
   if (sources_.quota_bytes > 0) return static_cast<double>(sources_.quota_bytes);
-  std::error_code error;
-  const auto space = std::filesystem::space(sources_.data_dir, error);
-  const auto used = static_cast<double>(stats().bytes_on_disk);
-  return error ? used : used + static_cast<double>(space.available);
+  return static_cast<double>(stats().bytes_on_disk + disks().free_for_state);
 }
 
 void MemberMetrics::serve_guards() {
@@ -128,10 +155,8 @@ void MemberMetrics::serve_guards() {
   gauge("kvd_state_damaged", "1 while a table of this member's state is known to be damaged.",
         [&s] { return s.damage.damaged() ? 1 : 0; });
   gauge("kvd_disk_free_bytes",
-        "Free space on the disk of the data directory, or of the log if that is nearer to an alarm.", [&s] {
-          const auto room = disk_room(s.space.is_of_log_disk() ? s.data_dir + "/log" : s.data_dir);
-          return static_cast<double>(room.value_or(DiskRoom{}).free_bytes);
-        });
+        "Free space on the disk of the data directory, or of the log if that is nearer to an alarm.",
+        [this] { return static_cast<double>(disks().free_nearest_alarm); });
   gauge("kvd_disk_min_free_bytes",
         "With less free space beside the headroom, the member raises an alarm. 0: it does not watch its disk.",
         [&s] { return static_cast<double>(s.space.reserve_bytes()); });

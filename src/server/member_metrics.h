@@ -7,6 +7,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <memory>
 #include <string>
 #include <vector>
@@ -53,12 +54,23 @@ class MemberMetrics {
   void serve_peers();
   // The store's, cached just long enough that one reading of the metrics computes them once.
   const store::StoreStats& stats();
+  struct Disks {
+    uint64_t log_bytes = 0;
+    uint64_t free_for_state = 0;
+    uint64_t free_nearest_alarm = 0;
+  };
+  Disks measure_disks() const;
+  // The last numbers, while the disk does not answer.
+  const Disks& disks();
   double quota_bytes();
 
   const Sources sources_;
   // Used only by the callbacks, which run one at a time.
   store::StoreStats stats_;
   int64_t stats_until_ms_ = INT64_MIN;
+  Disks disks_ = measure_disks();
+  int64_t disks_until_ms_ = INT64_MIN;
+  std::future<Disks> measuring_;
   std::vector<std::shared_ptr<void>> handles_;  // last, because the callbacks use the above
 };
 

@@ -6,11 +6,14 @@ usage: stuck_output_test.py KVD
 """
 import contextlib
 import os
+import resource
 import signal
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
+from hanging_mount import let_hang
 from kvd_process import Member, b64, until
 from one_member import BUDGET_MIB, KVD, OneMember
 
@@ -55,6 +58,24 @@ class StuckOutput(OneMember):
         script.chmod(0o700)
         self.start()
         self.assertEqual([os.readlink(f"/proc/{self.member.process.pid}/fd/{fd}") for fd in (1, 2)], ["/dev/null"] * 2)
+
+    def test_a_scrape_stops_no_connection_while_the_data_directory_hangs(self):
+        self.start()
+        self.assertGreater(free := self.metric("\nkvd_disk_free_bytes"), 0)
+        let_hang(self, self.member.data_dir)
+        end = time.monotonic() + 2  # longer than the member keeps its numbers
+        while time.monotonic() < end:
+            self.assertAlmostEqual(self.metric("\nkvd_disk_free_bytes"), free, delta=free / 2)
+
+    def test_an_audit_log_at_the_limit_of_file_sizes_loses_only_its_lines(self):
+        limit_bytes = 1 << 30
+        with open(audit := self.member.data_dir + ".audit", "wb") as file:
+            file.truncate(limit_bytes)
+        self.start(f"--audit-log={audit}")
+        resource.prlimit(self.member.process.pid, resource.RLIMIT_FSIZE, (limit_bytes, limit_bytes))
+        self.member.put("k", "v", timeout=60)
+        self.read_until(b"File too large")
+        self.member.put("k", "v", timeout=60)
 
     def test_it_ends_after_an_error(self):
         self.fill_pipe()
