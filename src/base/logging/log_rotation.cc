@@ -51,8 +51,7 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
 
   // Only the files up to the first gap move. So an attempt that fails again and again pushes out no further ones.
   void rotate() {
-    struct stat full {};
-    const bool has_mode = ::stat(path_.c_str(), &full) == 0;
+    if (struct stat full{}; ::stat(path_.c_str(), &full) == 0) mode_ = full.st_mode & 0777;
     size_t gap = 0;
     while (gap < old_files_ && ::access(name(gap).c_str(), F_OK) == 0) ++gap;
     for (; gap > 0; --gap) {
@@ -62,7 +61,7 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
       }
     }
     // The next file is no more open than the full one.
-    if (has_mode) (void)::mknod(path_.c_str(), S_IFREG | (full.st_mode & 0777), 0);
+    (void)::mknod(path_.c_str(), S_IFREG | mode_, 0);
     open();
   }
 
@@ -78,6 +77,7 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
   const size_t max_bytes_;
   const size_t old_files_;
   std::unique_ptr<spdlog::details::file_helper> file_;  // always open
+  mode_t mode_ = 0600;                                  // of the full file, which an earlier attempt may have renamed
   std::chrono::steady_clock::time_point retry_at_;
 };
 
