@@ -533,6 +533,15 @@ class Migrate(unittest.TestCase):
         self.ctl(source, "alarm", "disarm")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
 
+    def test_a_destination_without_space_does_not_take_over(self):
+        source, _ = self.start("etcd", "old")
+        target, _, _ = self.follower(source)
+        self.call(target, "maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=77)
+        self.assertRegex(self.migrate(source, target, "--cut-over").stderr, "NOSPACE.*the source accepts writes again")
+        self.ctl(source, "put", "a", "1")
+        self.ctl(target, "alarm", "disarm")
+        self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
+
     def relay(self, endpoint, passes, streams=None):
         """Another endpoint for it. A connection hangs for good once `passes` returns False. `streams` gets all bytes."""
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
