@@ -5,6 +5,7 @@ usage: damaged_files_test.py KVD KVCTL
 """
 import base64
 import ctypes
+import itertools
 import os
 import re
 import shutil
@@ -187,6 +188,37 @@ class Manifest(WithMember):
         self.save()
         self.lengthen(later)
         self.assertIn("is damaged", self.save().stderr)
+
+    def zero_last_sector(self):
+        size = self.path().stat().st_size
+        os.truncate(self.path(), (size - 1) // 512 * 512)
+        os.truncate(self.path(), size)
+
+    def test_a_torn_last_record_loses_nothing(self):
+        self.start()
+        for number in itertools.count():  # until a flush's records end well within a further sector
+            before = self.path().stat().st_size
+            self.member.put("k", str(number))
+            self.save()
+            if before + 20 < (size := self.path().stat().st_size) // 512 * 512 < size - 20:
+                break
+        self.member.end()
+        self.zero_last_sector()
+        kvctl("snapshot", "save", f"--data-dir={self.data}", self.directory / "cold.db").check_returncode()
+        for _ in range(2):
+            self.assertTrue(self.start(), self.member.log())
+            self.assertEqual(self.member.get("k"), str(number))
+            self.member.end()
+        self.assertIn("ignoring the torn last record", self.member.log())
+
+    def test_zeros_over_what_only_the_state_has_are_damage(self):
+        self.make_backup()
+        self.restore()
+        tables, size = sorted(self.data.glob("state/*.sst")), self.path().stat().st_size
+        os.truncate(self.path(), 512)
+        os.truncate(self.path(), size)
+        self.expect_refusal("damaged")
+        self.assertEqual(sorted(self.data.glob("state/*.sst")), tables)
 
     def test_damage_costs_no_table(self):
         self.make_backup()

@@ -359,6 +359,28 @@ TEST_F(LogRecovery, Damage_in_any_other_file_never_gives_wrong_entries) {
   EXPECT_GT(refused, 20u);
 }
 
+TEST_F(LogRecovery, Zeros_at_the_end_of_the_manifest_lose_no_entry_unnoticed) {
+  begin(64 << 10);
+  const auto manifest_of = [](const std::string& path) {
+    const std::string current = read_file(path + "/CURRENT");
+    return path + "/" + current.substr(0, current.find('\n'));
+  };
+  while (read_file(manifest_of(options_.path)).size() < 1200)
+    write(std::nullopt, {make_entry(model_.last().value() + 1, 1, std::string(4000, 'a'))});
+  crash();
+  const std::string content = read_file(manifest_of(image_));
+  for (size_t at = 0; at < content.size(); at += 256) {
+    const std::string trial = dir_ / "trial";
+    copy_log(image_, trial);
+    write_file(manifest_of(trial), content.substr(0, at) + std::string(content.size() - at, '\0'));
+    const Outcome outcome = recover(trial);
+    EXPECT_TRUE(outcome == Outcome::kWhole || outcome == Outcome::kDataLoss) << at;
+  }
+  // The beginning of a further record, of 1,000 bytes, whose last sector was not written.
+  write_file(manifest_of(image_), content + std::string("crc!\xe8\x03\x01", 7) + std::string(1000, '\0'));
+  EXPECT_EQ(recover(image_), Outcome::kWhole) << text_;
+}
+
 TEST_F(LogRecovery, Both_slots_of_the_mark_damaged_is_data_loss_and_one_is_not) {
   begin();
   write_samples(4);

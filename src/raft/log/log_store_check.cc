@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/system/rocksdb_log.h"
+#include "base/system/torn_manifest.h"
 
 namespace kv::raft {
 
@@ -19,7 +20,7 @@ LogFiles::LogFiles(std::shared_ptr<rocksdb::FileSystem> b, const std::string& pa
                    bool prepare_files)
     : base(std::move(b)),
       files(std::make_shared<WalFileSystem>(base, path, prepare_files ? memtable_bytes : 0)),
-      env(rocksdb::NewCompositeEnv(files)) {
+      env(rocksdb::NewCompositeEnv(std::make_shared<TornManifestFiles>(files))) {
   options.env = env.get();
   // The layer below RocksDB cuts a torn tail at a frame boundary, which is a batch boundary. Any error that
   // RocksDB still finds is damage.

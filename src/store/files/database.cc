@@ -27,6 +27,7 @@
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
 #include "base/system/rocksdb_log.h"
+#include "base/system/torn_manifest.h"
 #include "store/files/block_policy.h"
 #include "store/files/errors.h"
 #include "store/files/flush_gate.h"
@@ -354,7 +355,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
                        database->merge_pauses_,   database->throttle_,    merge_guard};
-  const auto files = merge_guard->wrap(std::make_shared<TableFiles>(options.shared_tables));
+  const auto files =
+      merge_guard->wrap(std::make_shared<TornManifestFiles>(std::make_shared<TableFiles>(options.shared_tables)));
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));
   };
