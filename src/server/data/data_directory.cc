@@ -193,6 +193,19 @@ Paths unfinished_copies(const std::string& data_dir) {
   return paths;
 }
 
+// After a failed sync, the kernel's cache keeps a record that the disk lacks. If that is a merge's, the disk's MANIFEST
+// still needs the tables that seem unused.
+Status uncache_manifests(const std::string& state) {
+  std::vector<std::string> names;
+  KV_RETURN_IF_ERROR(list_directory(state, &names));
+  for (const std::string& name : names) {
+    if (name != "CURRENT" && !name.starts_with("MANIFEST-")) continue;
+    KV_RETURN_IF_ERROR(sync_path(state + "/" + name));
+    drop_from_cache(state + "/" + name);
+  }
+  return sync_path(state);
+}
+
 Paths unused_tables(const std::string& data_dir) {
   raft::LogStore::Options options;
   options.path = data_dir + "/log";
@@ -200,6 +213,7 @@ Paths unused_tables(const std::string& data_dir) {
   const auto log = raft::LogStore::open(options);
   if (!log.ok()) return log.status();
   const std::string state = current_state(data_dir);
+  KV_RETURN_IF_ERROR(uncache_manifests(state));
   KV_RETURN_IF_ERROR(check_log_continues_state(**log, state));
   return store::Store::unused_tables(state);
 }
