@@ -175,9 +175,10 @@ class Database::GrowingTables final : public rocksdb::EventListener {
  public:
   void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo& table) override {
     const std::lock_guard lock(mutex_);
-    if (table.reason == rocksdb::TableFileCreationReason::kFlush) of_flushes_.emplace(table.job_id, table.file_path);
+    if (table.reason == rocksdb::TableFileCreationReason::kFlush)
+      of_flushes_.emplace(table.job_id, Table{table.file_path});
     if (table.reason == rocksdb::TableFileCreationReason::kCompaction)
-      of_merges_.emplace(table.job_id, table.file_path);
+      of_merges_.emplace(table.job_id, Table{table.file_path});
   }
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override {
     const std::lock_guard lock(mutex_);
@@ -188,25 +189,33 @@ class Database::GrowingTables final : public rocksdb::EventListener {
     of_merges_.erase(merge.job_id);
   }
 
+  // Their sizes are counted, because I/O threads ask for them, and stat(2) hangs with a network mount.
+  void appended(const std::string& path, size_t bytes) {
+    const std::lock_guard lock(mutex_);
+    for (Tables* const tables : {&of_flushes_, &of_merges_})
+      for (auto& [job, table] : *tables) table.bytes += table.path == path ? bytes : 0;
+  }
+
   uint64_t flushing_bytes() const { return bytes_of(of_flushes_); }
   uint64_t merging_bytes() const { return bytes_of(of_merges_); }
 
  private:
-  using Paths = std::multimap<int, std::string>;  // by job
+  struct Table {
+    std::string path;
+    uint64_t bytes = 0;
+  };
+  using Tables = std::multimap<int, Table>;  // by job
 
-  uint64_t bytes_of(const Paths& paths) const {
+  uint64_t bytes_of(const Tables& tables) const {
     const std::lock_guard lock(mutex_);
     uint64_t sum = 0;
-    for (const auto& [job, path] : paths) {
-      struct stat file {};
-      if (::stat(path.c_str(), &file) == 0) sum += static_cast<uint64_t>(file.st_size);
-    }
+    for (const auto& [job, table] : tables) sum += table.bytes;
     return sum;
   }
 
   mutable std::mutex mutex_;  // guards the next two
-  Paths of_flushes_;
-  Paths of_merges_;
+  Tables of_flushes_;
+  Tables of_merges_;
 };
 
 uint64_t Database::flushing_bytes() const { return growing_tables_->flushing_bytes(); }
@@ -360,7 +369,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));
   };
-  database->env_ = rocksdb::NewCompositeEnv(watch_files(files, options.path, "state: writing", failed));
+  const auto appended = std::bind_front(&GrowingTables::appended, database->growing_tables_);
+  database->env_ = rocksdb::NewCompositeEnv(watch_files(files, options.path, "state: writing", failed, appended));
   db_opts.env = database->env_.get();
   const rocksdb::Status s = for_reading ? rocksdb::DB::OpenForReadOnly(db_opts, options.path, families, &handles, &db)
                                         : rocksdb::DB::Open(db_opts, options.path, families, &handles, &db);

@@ -19,6 +19,7 @@ using rocksdb::Slice;
 struct Watcher {
   std::string what;
   std::function<void(Status)> failed;
+  Appended appended;
 };
 
 // Passes a status on, and reports it when it is a failure.
@@ -30,15 +31,15 @@ IOStatus tell(IOStatus status, const Watcher& watcher) {
 
 class WatchedFile final : public rocksdb::FSWritableFileOwnerWrapper {
  public:
-  WatchedFile(std::unique_ptr<FSWritableFile>&& file, const Watcher& watcher)
-      : FSWritableFileOwnerWrapper(std::move(file)), watcher_(watcher) {}
+  WatchedFile(std::unique_ptr<FSWritableFile>&& file, std::string name, const Watcher& watcher)
+      : FSWritableFileOwnerWrapper(std::move(file)), name_(std::move(name)), watcher_(watcher) {}
 
   IOStatus Append(const Slice& data, const IOOptions& options, IODebugContext* debug) override {
-    return tell(target()->Append(data, options, debug), watcher_);
+    return count(target()->Append(data, options, debug), data);
   }
   IOStatus Append(const Slice& data, const IOOptions& options, const rocksdb::DataVerificationInfo& info,
                   IODebugContext* debug) override {
-    return tell(target()->Append(data, options, info, debug), watcher_);
+    return count(target()->Append(data, options, info, debug), data);
   }
   IOStatus PositionedAppend(const Slice& data, uint64_t offset, const IOOptions& options,
                             IODebugContext* debug) override {
@@ -65,6 +66,12 @@ class WatchedFile final : public rocksdb::FSWritableFileOwnerWrapper {
   }
 
  private:
+  IOStatus count(IOStatus status, const Slice& data) const {
+    if (status.ok() && watcher_.appended) watcher_.appended(name_, data.size());
+    return tell(std::move(status), watcher_);
+  }
+
+  const std::string name_;
   const Watcher& watcher_;  // the file system's, which outlives its files
 };
 
@@ -93,7 +100,7 @@ class WatchedFileSystem final : public rocksdb::FileSystemWrapper {
     const std::string_view short_name = path.substr(directory_.size());
     if (!short_name.ends_with(".sst") && !short_name.starts_with("MANIFEST")) return made;
     if (!made.ok()) return tell(std::move(made), watcher_);
-    *file = std::make_unique<WatchedFile>(std::move(*file), watcher_);
+    *file = std::make_unique<WatchedFile>(std::move(*file), name, watcher_);
     return made;
   }
 
@@ -104,9 +111,10 @@ class WatchedFileSystem final : public rocksdb::FileSystemWrapper {
 }  // namespace
 
 std::shared_ptr<rocksdb::FileSystem> watch_files(std::shared_ptr<rocksdb::FileSystem> base, std::string directory,
-                                                 std::string what, std::function<void(Status)> failed) {
+                                                 std::string what, std::function<void(Status)> failed,
+                                                 Appended appended) {
   return std::make_shared<WatchedFileSystem>(std::move(base), std::move(directory),
-                                             Watcher{std::move(what), std::move(failed)});
+                                             Watcher{std::move(what), std::move(failed), std::move(appended)});
 }
 
 }  // namespace kv::store

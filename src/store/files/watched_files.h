@@ -15,10 +15,14 @@
 
 namespace kv::store {
 
+// Told of the bytes that were added to the end of a watched file, on the thread that wrote them.
+using Appended = std::function<void(const std::string& path, size_t bytes)>;
+
 // Tables and manifests below `directory`. Write-ahead logs are left out: the caller that writes to those is told of a
 // failure by the write itself. `failed` is called on the thread that wrote, at each failure, with a text that begins
 // with `what`; it may never return. A table is always a new file: no link is followed.
 std::shared_ptr<rocksdb::FileSystem> watch_files(std::shared_ptr<rocksdb::FileSystem> base, std::string directory,
-                                                 std::string what, std::function<void(Status)> failed);
+                                                 std::string what, std::function<void(Status)> failed,
+                                                 Appended appended = nullptr);
 
 }  // namespace kv::store
