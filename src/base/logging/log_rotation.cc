@@ -61,8 +61,13 @@ class RotatingSink final : public spdlog::sinks::base_sink<std::mutex> {
       }
     }
     // The next file is no more open than the full one.
-    (void)::mknod(path_.c_str(), S_IFREG | mode_, 0);
-    open();
+    const bool is_made = ::mknod(path_.c_str(), S_IFREG | S_IWUSR | mode_, 0) == 0;
+    try {
+      open();
+    } catch (const spdlog::spdlog_ex&) {
+      if (is_made) ::unlink(path_.c_str());  // it would fill the gap
+      throw;
+    }
   }
 
   void open() {
