@@ -542,6 +542,15 @@ class Migrate(unittest.TestCase):
         self.ctl(target, "alarm", "disarm")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
 
+    def test_nor_does_one_above_its_quota(self):
+        source, _ = self.start("etcd", "old")
+        for key in "abc":
+            self.ctl(source, "put", key, text=os.urandom(500_000).hex())
+        with unittest.mock.patch.dict(os.environ, KVD_QUOTA_BACKEND_BYTES="1000000"):
+            target, _, _ = self.follower(source)
+        self.assertIn("above its quota", self.migrate(source, target, "--cut-over").stderr)
+        self.ctl(source, "put", "a", "1")
+
     def relay(self, endpoint, passes, streams=None):
         """Another endpoint for it. A connection hangs for good once `passes` returns False. `streams` gets all bytes."""
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))

@@ -367,7 +367,8 @@ TEST_F(LogRecovery, Zeros_at_the_end_of_the_manifest_lose_no_entry_unnoticed) {
   };
   while (read_file(manifest_of(options_.path)).size() < 1200)
     write(std::nullopt, {make_entry(model_.last().value() + 1, 1, std::string(4000, 'a'))});
-  crash();
+  log_.reset();  // no flush may run while it is copied
+  image_ = options_.path;
   const std::string content = read_file(manifest_of(image_));
   for (size_t at = 0; at < content.size(); at += 256) {
     const std::string trial = dir_ / "trial";

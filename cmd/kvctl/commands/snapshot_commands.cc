@@ -155,7 +155,7 @@ Status save_cold(const Context& context, const ColdFlags& flags, const std::stri
   progress.end();
   if (revision.ok() && flags.without_log)
     context.err << "Warning: the state ends at revision " << *revision
-                << ". Unless the member was stopped cleanly, later writes are missing.\n";
+                << ". Later writes are missing, unless the member was stopped cleanly and its state is not damaged.\n";
   return revision.status();
 }
 

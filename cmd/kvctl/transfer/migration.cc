@@ -176,12 +176,17 @@ Status Migration::confirm_end(bool has_followed) {
   return is_compacted(compared) ? Status() : compared;  // by the destination's clients, since then
 }
 
-// Members that were restored with a wrong --initial-cluster are a cluster each, and only one would get the changes.
-Status Migration::check_one_destination() {
+// Each member must have room. Members that were restored with a wrong --initial-cluster are a cluster each, and only
+// one would get the changes.
+Status Migration::check_destination_members() {
   std::optional<std::pair<std::string, uint64_t>> first;
   for (const std::string& endpoint : to_.client->endpoints()) {
     const auto status = to_.client->status(endpoint, call_);
     if (!status.ok()) continue;
+    // Only a write raises the alarm for that.
+    if (status->db_size_quota > 0 && status->db_size >= status->db_size_quota)
+      return {Code::kFailedPrecondition,
+              endpoint + " is above its quota: raise --quota-backend-bytes, or defragment it"};
     if (!first) first.emplace(endpoint, status->header.cluster_id);
     if (status->header.cluster_id != first->second)
       return {Code::kFailedPrecondition, "--to names different clusters: " + first->first + " and " + endpoint};
@@ -371,7 +376,7 @@ void Migration::reopen_when_late(const std::stop_token& done) {
 }
 
 Result<Migration::CutOver> Migration::cut_over() {
-  KV_RETURN_IF_ERROR(check_one_destination());
+  KV_RETURN_IF_ERROR(check_destination_members());
   if (closed_.member_id == 0) {
     const auto here = to_.client->get("x", {.count_only = true}, call_);
     if (!here.ok()) return here.status();

@@ -69,7 +69,7 @@ class Migration {
 
  private:
   Status check_it_was_for_kvd();
-  Status check_one_destination();
+  Status check_destination_members();
   Status find_position();
   Result<bool> get_ready();
   Status skip_to(int64_t revision);
