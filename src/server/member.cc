@@ -5,12 +5,12 @@
 #include <condition_variable>
 #include <random>
 
+#include "base/disk/page_cache.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
 #include "base/system/machine_memory.h"
-#include "base/system/page_cache.h"
 #include "base/utf8.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/first_members.h"

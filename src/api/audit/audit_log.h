@@ -17,9 +17,9 @@
 #include "api/activity.h"
 #include "api/audit/audit_rules.h"
 #include "api/audit/syslog_socket.h"
+#include "base/disk/spare_room.h"
 #include "base/metrics.h"
 #include "base/status.h"
-#include "base/system/spare_room.h"
 
 namespace kv::api {
 

@@ -11,8 +11,8 @@
 #include <optional>
 #include <vector>
 
-#include "base/system/rocksdb_log.h"
-#include "base/system/torn_manifest.h"
+#include "base/disk/rocksdb_log.h"
+#include "base/disk/torn_manifest.h"
 
 namespace kv::raft {
 

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "archive/schedule.h"
-#include "base/system/spare_room.h"
+#include "base/disk/spare_room.h"
 #include "server/guards/auto_compaction.h"
 #include "server/members/reconfiguration.h"
 
@@ -27,7 +27,7 @@ constexpr size_t leases_within(size_t clients_bytes) { return clients_bytes / 2 
 struct MemberOptions {
   std::string name = "default";
   std::string data_dir = "kvd.data";
-  std::string log_dir;  // the raft log goes below it, see place_log(); empty: into data_dir
+  std::string log_dir;                 // the raft log goes below it, see place_log(); empty: into data_dir
   std::vector<std::string> own_paths;  // of logs and backups; a new data_dir may contain them
 
   std::vector<std::string> listen_peer_urls = {"http://localhost:2380"};

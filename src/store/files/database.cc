@@ -21,13 +21,13 @@
 #include <thread>
 #include <vector>
 
+#include "base/disk/rocksdb_log.h"
+#include "base/disk/torn_manifest.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/stopwatch.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
-#include "base/system/rocksdb_log.h"
-#include "base/system/torn_manifest.h"
 #include "store/files/block_policy.h"
 #include "store/files/errors.h"
 #include "store/files/flush_gate.h"

@@ -1,4 +1,4 @@
-#include "base/system/page_cache.h"
+#include "base/disk/page_cache.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>

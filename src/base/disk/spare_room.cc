@@ -1,4 +1,4 @@
-#include "base/system/spare_room.h"
+#include "base/disk/spare_room.h"
 
 #include <sys/stat.h>
 
