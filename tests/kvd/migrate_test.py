@@ -551,6 +551,14 @@ class Migrate(unittest.TestCase):
         self.assertIn("above its quota", self.migrate(source, target, "--cut-over").stderr)
         self.ctl(source, "put", "a", "1")
 
+    def test_nor_does_one_whose_log_was_deleted(self):
+        source, _ = self.start("etcd", "old")
+        target, _, _ = self.follower(source)
+        shutil.rmtree(self.path("kvd/log"))
+        until(lambda: "log was deleted" in self.ctl(target, "endpoint", "status").stdout)
+        self.assertIn("can't take over: etcdserver: this member's raft log was deleted", self.migrate(source, target, "--cut-over").stderr)
+        self.ctl(source, "put", "a", "1")
+
     def relay(self, endpoint, passes, streams=None):
         """Another endpoint for it. A connection hangs for good once `passes` returns False. `streams` gets all bytes."""
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))

@@ -176,8 +176,8 @@ Status Migration::confirm_end(bool has_followed) {
   return is_compacted(compared) ? Status() : compared;  // by the destination's clients, since then
 }
 
-// Each member must have room. Members that were restored with a wrong --initial-cluster are a cluster each, and only
-// one would get the changes.
+// Each member must be sound, and have room. Members that were restored with a wrong --initial-cluster are a cluster
+// each, and only one would get the changes.
 Status Migration::check_destination_members() {
   std::optional<std::pair<std::string, uint64_t>> first;
   for (const std::string& endpoint : to_.client->endpoints()) {
@@ -187,6 +187,11 @@ Status Migration::check_destination_members() {
     if (status->db_size_quota > 0 && status->db_size >= status->db_size_quota)
       return {Code::kFailedPrecondition,
               endpoint + " is above its quota: raise --quota-backend-bytes, or defragment it"};
+    for (const Status& fault :
+         {server::errors::damaged_state(), server::errors::deleted_log(), server::errors::two_histories()}) {
+      if (std::ranges::count(status->errors, fault.text()) > 0)
+        return {Code::kFailedPrecondition, endpoint + " can't take over: " + fault.text()};
+    }
     if (!first) first.emplace(endpoint, status->header.cluster_id);
     if (status->header.cluster_id != first->second)
       return {Code::kFailedPrecondition, "--to names different clusters: " + first->first + " and " + endpoint};
