@@ -11,6 +11,7 @@ import re
 import shutil
 import signal
 import struct
+import socket
 import subprocess
 import tempfile
 import unittest
@@ -409,7 +410,20 @@ class OtherFiles(WithMember):
         self.assertIn("incomplete", kvctl(at, "import", "--overwrite", export).stderr)
         self.assertEqual(self.member.get("k"), "one\ntwo\n")
 
-    def test_one_with_large_neighbours_is(self):
+    def test_input_that_can_not_be_read_is_an_error(self):
+        self.start()
+        for command, text in (["put", "k"], b"a part"), (["import", "-"], b'{"keys": ['), (["import", "-"], b"keys:\n"):
+            ours, theirs = (self.enterContext(end) for end in socket.socketpair())
+            ours.sendall(text)
+            theirs.sendall(b"unread")  # so the close is a reset
+            ours.close()
+            done = subprocess.run([KVCTL, f"--endpoints=127.0.0.1:{self.member.client}", *command], stdin=theirs,
+                                  capture_output=True, text=True, timeout=60)
+            self.assertGreater(done.returncode, 0, done.stderr)
+            self.assertIn("can't be read", done.stderr)
+        self.assertIsNone(self.member.get("k"))
+
+    def test_an_export_with_large_neighbours_is_imported(self):
         self.start()
         for key, size in ("a", 400_000), ("b", 1_300_000):
             self.member.put(key, "x" * size, timeout=60)

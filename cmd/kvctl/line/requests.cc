@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <cctype>
-#include <iterator>
 #include <optional>
 #include <utility>
 
 #include "kvctl/text/go_format.h"
+#include "kvctl/text/text.h"
 
 namespace kv::kvctl {
 namespace {
@@ -139,7 +139,9 @@ std::variant<client::PutOp, Exit> PutFlags::request(const std::vector<std::strin
     if (arguments.size() > 1) {
       op.value = arguments[1];
     } else {
-      if (in != nullptr) op.value.assign(std::istreambuf_iterator<char>(*in), {});
+      std::optional<std::string> input = in != nullptr ? read_all(*in) : "";
+      if (!input) return bad_args("the value can't be read from standard input");
+      op.value = *std::move(input);
       if (op.value.empty()) return no_value();
     }
   }

@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <cctype>
 #include <concepts>
+#include <istream>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -14,6 +16,13 @@ inline std::string_view trimmed(std::string_view text) {
   constexpr std::string_view kSpaces = " \t\n\r";
   const size_t begin = text.find_first_not_of(kSpaces);
   return begin == text.npos ? std::string_view() : text.substr(begin, text.find_last_not_of(kSpaces) - begin + 1);
+}
+
+// The rest of the stream; nullopt if it can't be read. An istreambuf_iterator would throw then.
+inline std::optional<std::string> read_all(std::istream& in) {
+  std::string text;
+  for (char piece[4096]; in.read(piece, sizeof piece).gcount() > 0;) text.append(piece, in.gcount());
+  return in.bad() ? std::nullopt : std::optional(std::move(text));
 }
 
 // A word as a shell reads it back, in single quotes.

@@ -12,8 +12,15 @@ std::unique_ptr<DumpWriter> DumpWriter::create(DumpFormat format, std::ostream& 
 }
 
 Status read_dump(DumpFormat format, std::istream& in, const std::function<Status(DumpEntry&&)>& take) {
+  const Status unreadable(Code::kInternal, "the input can't be read");
+  if (in.bad()) return unreadable;
   DumpBuilder builder(take);
-  return format == DumpFormat::kJson ? read_json_dump(in, builder) : read_yaml_dump(in, builder);
+  try {
+    const Status status = format == DumpFormat::kJson ? read_json_dump(in, builder) : read_yaml_dump(in, builder);
+    return in.bad() ? unreadable : status;
+  } catch (const std::ios_base::failure&) {  // the parsers use the stream's buffer, which throws
+    return unreadable;
+  }
 }
 
 DumpFormat guess_format(std::istream& in) {

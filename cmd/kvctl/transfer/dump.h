@@ -41,7 +41,7 @@ class DumpWriter {
 
 // Passes the entries of a file to `take`; an error from `take` ends it. InvalidArgument, with the position, for a file
 // that is not a valid export: unknown fields, a key without a value, another version, another number of entries than
-// the file says.
+// the file says. Internal if the stream can't be read.
 Status read_dump(DumpFormat format, std::istream& in, const std::function<Status(DumpEntry&&)>& take);
 
 // Guesses from the first character: '{' or '[' is JSON. Consumes only white space from the stream.

@@ -70,9 +70,9 @@ class EditedFile {
   // Opens the file again by its name, because editors replace files.
   Result<std::string> read() const {
     std::ifstream file(path_, std::ios::binary);
-    std::string text{std::istreambuf_iterator<char>(file), {}};
-    if (!file.is_open() || file.bad()) return Status(Code::kInternal, path_ + " can't be read");
-    return text;
+    std::optional<std::string> text = read_all(file);
+    if (!file.is_open() || !text) return Status(Code::kInternal, path_ + " can't be read");
+    return *std::move(text);
   }
   const std::string& path() const { return path_; }
   void keep() { kept_ = true; }
