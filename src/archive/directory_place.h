@@ -1,5 +1,6 @@
 #pragma once
 
+#include <chrono>
 #include <memory>
 #include <string>
 
@@ -8,6 +9,6 @@
 namespace kv::archive {
 
 // Creates the directory when the first backup is written.
-std::unique_ptr<Place> make_directory_place(std::string path, Links links);
+std::unique_ptr<Place> make_directory_place(std::string path, Links links, std::chrono::milliseconds patience);
 
 }  // namespace kv::archive

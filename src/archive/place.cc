@@ -12,13 +12,13 @@ constexpr size_t kSumBytes = 32;
 
 }  // namespace
 
-Result<std::unique_ptr<Place>> Place::at(const std::string& where, Links links) {
+Result<std::unique_ptr<Place>> Place::at(const std::string& where, Links links, std::chrono::milliseconds patience) {
   if (where.empty()) return invalid_argument("no place for backups is given");
   if (where.starts_with("s3://")) return make_s3_place(where, read_s3_environment());
   if (where.find("://") != std::string::npos) {
     return invalid_argument("\"" + where + "\" is neither a directory nor s3://BUCKET/PREFIX");
   }
-  return make_directory_place(where, links);
+  return make_directory_place(where, links, patience);
 }
 
 Status Place::read_checked(const Name& name, Take take) {

@@ -3,10 +3,10 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -30,8 +30,9 @@ enum class Links {
 class Place {
  public:
   // `where` is a directory, or s3://BUCKET/PREFIX (s3_place.h). Connects to nothing yet. InvalidArgument says what is
-  // wrong with it.
-  static Result<std::unique_ptr<Place>> at(const std::string& where, Links links = Links::kFollowAll);
+  // wrong with it. `patience` is that of the HangGuard for a directory; with one, threads are started.
+  static Result<std::unique_ptr<Place>> at(const std::string& where, Links links = Links::kFollowAll,
+                                           std::chrono::milliseconds patience = {});
   virtual ~Place() = default;
 
   // The backups and the archived log of all clusters, the oldest first. Other files and unfinished ones are left out.
@@ -47,8 +48,13 @@ class Place {
   // Files of the log leave room for this many bytes of backups, or for a part of the place if it is small.
   virtual void keep_room_for_backups(uint64_t /*bytes*/) {}
 
-  // Changes when the same path leads to another directory, as after a mount. nullopt: that can't be seen now.
-  virtual std::optional<uint64_t> identity() const { return 0; }
+  // Changes when the same path leads to another directory, as after a mount. Zeros: it leads to none.
+  struct Identity {
+    uint64_t device = 0;
+    uint64_t inode = 0;
+    bool operator==(const Identity&) const = default;
+  };
+  virtual Result<Identity> identity() const { return Identity{}; }
 
   // With more files than this, list() may fail.
   virtual size_t max_files() const { return SIZE_MAX; }

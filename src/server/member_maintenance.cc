@@ -103,8 +103,8 @@ Status LocalMember::start_scheduled_backups() {
     });
   };
   // When archiving stops, the raft log is held back for it, and grows.
-  const auto has_room_for_log = [this](size_t bytes) {
-    return options_.spare_room->take(options_.backups.to, bytes, log_headroom_bytes_);
+  const auto has_room_for_log = [this](uint64_t device, size_t bytes) {
+    return options_.spare_room->take(device, bytes, log_headroom_bytes_);
   };
   return scheduled_backups_.start(
       options_.backups,

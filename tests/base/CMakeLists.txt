@@ -1,5 +1,5 @@
 kvd_test(base_test
-  SOURCES files_test.cc inbox_test.cc log_test.cc log_writer_test.cc memory_brake_test.cc metrics_test.cc numbers_test.cc pace_test.cc process_metrics_test.cc run_as_test.cc status_test.cc
+  SOURCES files_test.cc hang_guard_test.cc inbox_test.cc log_test.cc log_writer_test.cc memory_brake_test.cc metrics_test.cc numbers_test.cc pace_test.cc process_metrics_test.cc run_as_test.cc status_test.cc
     utf8_test.cc crc32c_test.cc keyed_hash_test.cc spent_pages_test.cc stripes_test.cc waker_test.cc
   DEPS kv_base nlohmann_json::nlohmann_json OpenSSL::Crypto
   LABEL base)

@@ -76,7 +76,8 @@ add_test(NAME kvd_scheduled_backups COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURREN
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
 add_test(NAME kvd_point_in_time COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/point_in_time_test.py
          $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)
-set_tests_properties(kvd_point_in_time kvd_scheduled_backups PROPERTIES TIMEOUT 300)
+set_tests_properties(kvd_point_in_time PROPERTIES TIMEOUT 300)
+set_tests_properties(kvd_scheduled_backups PROPERTIES TIMEOUT 900)
 
 add_test(NAME kvd_members
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/members_test.py $<TARGET_FILE:kvd> $<TARGET_FILE:kvctl>)

@@ -2,6 +2,7 @@
 """Backups that the cluster makes by itself, to a directory and to a server that speaks S3, and the restore of the newest.
 
 usage: scheduled_backups_test.py KVD KVCTL
+KVD_TEST_LONG=1 also waits until a mount that hangs is given up.
 """
 import contextlib
 import glob
@@ -16,6 +17,7 @@ from unittest import mock
 
 from backup_case import KVD, BackupCase, metric
 from certificates import Authority
+from hanging_mount import let_hang
 from kvd_process import cluster, until
 from s3_server import Handler, S3Server
 
@@ -47,6 +49,33 @@ class ScheduledBackups(BackupCase):
         until(lambda: any(m.serves() for m in left) and makers())
         next(m for m in left if m.serves()).put("k", "second")
         self.assertEqual(until(lambda: self.restored(place, "k") == "second"), True)
+
+    def start_and_lose_the_mount(self):
+        os.mkdir(mount := self.path("mount"))
+        member = self.start("m", "--backup-schedule=every 1s keep 2", f"--backup-to={mount}/backups", "--backup-log-interval=100ms",
+                            f"--audit-log={mount}/audit")
+        until(lambda: metric(member, 'kvd_backups_total{result="ok"}') > 0)
+        mount_anew = let_hang(self, mount)
+        member.put("k", "lost in the audit log", timeout=60)
+        return member, mount_anew
+
+    def test_a_member_stops_while_the_mount_of_its_backups_and_its_audit_log_hangs(self):
+        member, _ = self.start_and_lose_the_mount()
+        member.process.terminate()
+        self.assertEqual(member.process.wait(timeout=50), 0)
+        self.assertRegex(member.log(), "the audit log can't be written.*has not answered")
+
+    @unittest.skipUnless(os.environ.get("KVD_TEST_LONG"), "takes minutes")
+    def test_both_report_that_and_go_on_once_it_is_mounted_anew(self):
+        member, mount_anew = self.start_and_lose_the_mount()
+        until(lambda: "/audit: the file system has not answered" in member.log(), seconds=120)
+        until(lambda: "/backups: the file system has not answered" in member.log(), seconds=240)
+        mount_anew()
+        member.put("k", "later", timeout=60)
+        until(lambda: '"missing_lines":1' in pathlib.Path(self.path("mount/audit")).read_text())
+        made = metric(member, 'kvd_backups_total{result="ok"}')
+        until(lambda: metric(member, 'kvd_backups_total{result="ok"}') > made + 1, seconds=600)
+        self.assertEqual(self.restored(self.path("mount/backups"), "k"), "later")
 
     def test_the_log_stops_before_a_bucket_has_too_many_files_to_be_listed(self):
         list_own = Handler.list

@@ -1,10 +1,6 @@
 #include "api/audit/audit_log.h"
 
-#include <fcntl.h>
-#include <poll.h>
-#include <sys/stat.h>
 #include <syslog.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -126,49 +122,26 @@ AuditLog::AuditLog(Options options)
       member_field_(member_field(options_.member)),
       written_(Metrics::global().counter("kvd_audit_lines_total", "Lines written to the audit log.")),
       dropped_(Metrics::global().counter("kvd_audit_dropped_lines_total",
-                                         "Lines that are missing in the audit log, because it could not be written.")) {
-}
+                                         "Lines that are missing in the audit log, because it could not be written.")),
+      file_(options_.target, options_.patience) {}
 
 Result<std::shared_ptr<AuditLog>> AuditLog::open(Options options) {
   std::shared_ptr<AuditLog> log(new AuditLog(std::move(options)));
-  if (!log->to_syslog_) KV_RETURN_IF_ERROR(log->open_file());
+  if (!log->to_syslog_) KV_RETURN_IF_ERROR(log->file_.open());
   log->thread_ = std::thread([log = log.get()] { log->run(); });
   return log;
 }
 
 AuditLog::~AuditLog() {
+  constexpr std::chrono::seconds kLastLinesTime{5};
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
-    give_up_at_ = std::chrono::steady_clock::now() + std::chrono::seconds(5);
+    give_up_at_ = std::chrono::steady_clock::now() + kLastLinesTime;
   }
+  file_.cancel(kLastLinesTime);
   changed_.notify_all();
   if (thread_.joinable()) thread_.join();
-  if (file_ >= 0) ::close(file_);
-}
-
-Status AuditLog::open_file() {
-  // Only the start waits for the reader of a named pipe. Later that would keep the member from stopping.
-  const int file =
-      ::open(options_.target.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | (file_ >= 0 ? O_NONBLOCK : 0), 0600);
-  struct stat found {};
-  if (file < 0 || ::fstat(file, &found) != 0) {
-    return {Code::kInternal, "can't write the audit log " + options_.target + ": " + std::strerror(errno)};
-  }
-  ::fcntl(file, F_SETFL, O_APPEND | O_NONBLOCK);  // it may be a pipe, such as /dev/stdout
-  if (file_ >= 0) ::close(file_);
-  file_ = file;
-  device_ = found.st_dev;
-  inode_ = found.st_ino;
-  return {};
-}
-
-void AuditLog::follow_name() {
-  struct stat found {};
-  const bool same = ::stat(options_.target.c_str(), &found) == 0 && found.st_dev == device_ && found.st_ino == inode_;
-  if (same) return;
-  static LogLimit limit;
-  if (const Status status = open_file(); !status.ok() && limit.next()) log_error(status.text());
 }
 
 void AuditLog::begin_line(std::chrono::steady_clock::time_point now) {
@@ -244,23 +217,24 @@ void AuditLog::ended(const EndedCall& call) {
 
 void AuditLog::run() {
   name_this_thread("kvd-audit");
-  std::string lines;  // takes turns with `waiting_`, so that neither has to grow again
+  auto lines = std::make_shared<std::string>();  // takes turns with `waiting_`, so that neither has to grow again
   std::unique_lock lock(mutex_);
   for (;;) {
     changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
     if (waiting_.empty()) return;
     changed_.wait_for(lock, kGather, [this] { return stopping_ || waiting_.size() > kGatheredBytes; });
-    lines.swap(waiting_);
+    lines->swap(waiting_);
     const uint64_t count = std::exchange(waiting_lines_, 0);
     lock.unlock();
-    to_syslog_ ? write_to_syslog(lines) : write_to_file(lines, count);
-    lines.clear();
-    if (lines.capacity() > kMaxKeptBytes) lines.shrink_to_fit();
+    const bool is_whole = to_syslog_ ? write_to_syslog(*lines) : write_to_file(lines, count);
+    // A write that hangs may still read them.
+    if (!is_whole || lines->capacity() > kMaxKeptBytes) lines = std::make_shared<std::string>();
+    lines->clear();
     lock.lock();
   }
 }
 
-void AuditLog::write_to_syslog(std::string_view lines) {
+bool AuditLog::write_to_syslog(std::string_view lines) {
   while (!lines.empty()) {
     if (std::chrono::steady_clock::now() > give_up_at_.load()) return lose(lines, std::strerror(ETIMEDOUT));
     const size_t length = lines.find('\n');
@@ -268,35 +242,28 @@ void AuditLog::write_to_syslog(std::string_view lines) {
     written_.add();
     lines.remove_prefix(length + 1);
   }
-}
-
-void AuditLog::write_to_file(std::string_view lines, uint64_t count) {
-  follow_name();
-  if (options_.spare_room && !options_.spare_room->take(options_.target, lines.size()))
-    return lose(lines, "the member needs the rest of this disk");
-  if (torn_ && ::write(file_, "\n", 1) != 1) return lose(lines, std::strerror(errno));
-  torn_ = false;
-  while (!lines.empty()) {
-    const ssize_t n = ::write(file_, lines.data(), lines.size());
-    if (n < 0 && (errno == EINTR || (errno == EAGAIN && wait_for_reader()))) continue;
-    if (n <= 0) return lose(lines, std::strerror(errno));
-    const std::string_view done = lines.substr(0, static_cast<size_t>(n));
-    const uint64_t whole = done.size() == lines.size() ? count : count_lines(done);
-    written_.add(whole);
-    count -= whole;
-    torn_ = !done.ends_with('\n');
-    lines.remove_prefix(done.size());
-  }
-}
-
-bool AuditLog::wait_for_reader() const {
-  if (std::chrono::steady_clock::now() > give_up_at_.load()) return false;
-  pollfd pipe{.fd = file_, .events = POLLOUT, .revents = 0};
-  ::poll(&pipe, 1, /*timeout=*/100);
   return true;
 }
 
-void AuditLog::lose(std::string_view lines, const char* why) {
+bool AuditLog::write_to_file(const std::shared_ptr<const std::string>& all, uint64_t count) {
+  std::string_view lines = *all;
+  const Result<uint64_t> device = file_.follow_name();
+  if (!device.ok()) return lose(lines, device.status().text());
+  if (options_.spare_room && !options_.spare_room->take(*device, lines.size()))
+    return lose(lines, "the member needs the rest of this disk");
+  while (!lines.empty()) {
+    const Result<size_t> size = file_.write(all, all->size() - lines.size());
+    if (!size.ok()) return lose(lines, size.status().text());
+    if (*size == 0 && std::chrono::steady_clock::now() > give_up_at_.load()) return lose(lines, std::strerror(EAGAIN));
+    const uint64_t whole = *size == lines.size() ? count : count_lines(lines.substr(0, *size));
+    written_.add(whole);
+    count -= whole;
+    lines.remove_prefix(*size);
+  }
+  return true;
+}
+
+bool AuditLog::lose(std::string_view lines, std::string_view why) {
   const uint64_t lost = count_lines(lines);
   dropped_.add(lost);
   static LogLimit limit;
@@ -306,6 +273,7 @@ void AuditLog::lose(std::string_view lines, const char* why) {
   }
   const std::lock_guard lock(mutex_);
   missing_ += lost;
+  return false;
 }
 
 }  // namespace kv::api

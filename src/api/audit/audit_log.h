@@ -15,6 +15,7 @@
 #include <thread>
 
 #include "api/activity.h"
+#include "api/audit/audit_file.h"
 #include "api/audit/audit_rules.h"
 #include "api/audit/syslog_socket.h"
 #include "base/disk/spare_room.h"
@@ -31,6 +32,7 @@ class AuditLog final : public Activity::Watcher {
     std::string member{};                     // the name in each line
     std::shared_ptr<SpareRoom> spare_room{};  // lines that don't fit there are dropped; may be null
     size_t waiting_bytes_max = 16 << 20;      // further lines are dropped; as much again may be being written
+    std::chrono::milliseconds patience = HangGuard::kUsualPatience;  // with a file system that hangs
   };
 
   // Internal when the file can't be opened.
@@ -54,15 +56,11 @@ class AuditLog final : public Activity::Watcher {
 
   explicit AuditLog(Options options);
 
-  Status open_file();
-  // The file may have been renamed, by logrotate for example: then a new one begins.
-  void follow_name();
   void run();
-  void write_to_syslog(std::string_view lines);
-  void write_to_file(std::string_view lines, uint64_t count);
-  // Waits a moment for room in a full pipe. False: the process is ending, and has waited long enough.
-  bool wait_for_reader() const;
-  void lose(std::string_view lines, const char* why);
+  // These three return false if lines were lost.
+  bool write_to_syslog(std::string_view lines);
+  bool write_to_file(const std::shared_ptr<const std::string>& lines, uint64_t count);
+  bool lose(std::string_view lines, std::string_view why);
   // Adds all before the quote that ends the time. `now` spares a reading of the wall clock within a millisecond.
   void begin_line(std::chrono::steady_clock::time_point now);
 
@@ -71,10 +69,7 @@ class AuditLog final : public Activity::Watcher {
   const std::string member_field_;
   Counter& written_;
   Counter& dropped_;
-  int file_ = -1;      // the thread's, as the next four
-  bool torn_ = false;  // the file ends within a line
-  uint64_t device_ = 0;
-  uint64_t inode_ = 0;
+  AuditFile file_;  // the thread's, as the next
   SyslogSocket syslog_;
 
   std::mutex mutex_;  // guards all below

@@ -19,9 +19,9 @@ class SpareRoom {
   };
   // Replaces all numbers. Of two for the same disk the smaller one counts.
   void set(std::initializer_list<OnDisk> disks);
-  // Whether the disk of `path` has room for `bytes`, and then still for `kept_bytes`. If so, `bytes` are counted.
-  // Always true for a disk that was not named, and for a path that does not exist.
-  [[nodiscard]] bool take(const std::string& path, uint64_t bytes, uint64_t kept_bytes = 0);
+  // Whether the disk with that st_dev has room for `bytes`, and then still for `kept_bytes`. If so, `bytes` are
+  // counted. Always true for a disk that was not named. Makes no system call.
+  [[nodiscard]] bool take(uint64_t device, uint64_t bytes, uint64_t kept_bytes = 0);
 
  private:
   std::mutex mutex_;                   // guards the next

@@ -19,12 +19,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-Status failed(const char* what, const std::string& path, int error) {
-  return {error == ENOENT ? Code::kNotFound : Code::kInternal,
-          std::string(what) + " " + path + ": " + std::strerror(error) +
-              (error == EACCES || error == EPERM ? owner_in_the_way(path) : "")};
-}
-
 class Descriptor {
  public:
   Descriptor(const std::string& path, int flags) : fd_(::open(path.c_str(), flags | O_CLOEXEC, 0600)) {}
@@ -56,6 +50,12 @@ std::string parent_of(const std::string& path) {
 
 }  // namespace
 
+Status path_error(const char* what, const std::string& path, int error) {
+  return {error == ENOENT ? Code::kNotFound : Code::kInternal,
+          std::string(what) + " " + path + ": " + std::strerror(error) +
+              (error == EACCES || error == EPERM ? owner_in_the_way(path) : "")};
+}
+
 bool write_paced(int fd, std::string_view bytes) {
   constexpr size_t kStepBytes = 1 << 20;
   size_t in_step = static_cast<size_t>(std::max<off_t>(::lseek(fd, 0, SEEK_CUR), 0)) % kStepBytes;
@@ -71,8 +71,8 @@ bool write_paced(int fd, std::string_view bytes) {
 
 Status sync_path(const std::string& path) {
   const Descriptor file(path, O_RDONLY);
-  if (file.get() < 0) return failed("opening", path, errno);
-  if (::fsync(file.get()) != 0) return failed("syncing", path, errno);
+  if (file.get() < 0) return path_error("opening", path, errno);
+  if (::fsync(file.get()) != 0) return path_error("syncing", path, errno);
   return {};
 }
 
@@ -86,13 +86,13 @@ Status sync_tree(const std::string& path) {
   fs::recursive_directory_iterator it(path, error);
   for (; !error && it != fs::recursive_directory_iterator(); it.increment(error))
     KV_RETURN_IF_ERROR(sync_path(it->path()));
-  if (error) return failed("listing", path, error.value());
+  if (error) return path_error("listing", path, error.value());
   KV_RETURN_IF_ERROR(sync_path(path));
   return sync_path(parent_of(path));
 }
 
 Status rename_durably(const std::string& from, const std::string& to) {
-  if (::rename(from.c_str(), to.c_str()) != 0) return failed("renaming", from, errno);
+  if (::rename(from.c_str(), to.c_str()) != 0) return path_error("renaming", from, errno);
   KV_RETURN_IF_ERROR(sync_path(parent_of(to)));
   return parent_of(from) == parent_of(to) ? Status() : sync_path(parent_of(from));
 }
@@ -100,7 +100,7 @@ Status rename_durably(const std::string& from, const std::string& to) {
 Status remove_durably(const std::string& path) {
   std::error_code error;
   if (fs::remove_all(path, error) == 0 && !error) return {};
-  if (error) return failed("removing", path, error.value());
+  if (error) return path_error("removing", path, error.value());
   return sync_path(parent_of(path));
 }
 
@@ -109,23 +109,23 @@ Status write_file_durably(const std::string& path, std::string_view bytes) {
   {
     ::unlink(unfinished.c_str());  // it may be a link to another file
     Descriptor file(unfinished, O_WRONLY | O_CREAT | O_EXCL);
-    if (file.get() < 0) return failed("creating", unfinished, errno);
-    if (!write_paced(file.get(), bytes)) return failed("writing", unfinished, errno);
-    if (::fsync(file.get()) != 0) return failed("syncing", unfinished, errno);
-    if (file.close() != 0) return failed("closing", unfinished, errno);
+    if (file.get() < 0) return path_error("creating", unfinished, errno);
+    if (!write_paced(file.get(), bytes)) return path_error("writing", unfinished, errno);
+    if (::fsync(file.get()) != 0) return path_error("syncing", unfinished, errno);
+    if (file.close() != 0) return path_error("closing", unfinished, errno);
   }
   return rename_durably(unfinished, path);
 }
 
 Status read_file(const std::string& path, std::string* bytes) {
   const Descriptor file(path, O_RDONLY);
-  if (file.get() < 0) return failed("opening", path, errno);
+  if (file.get() < 0) return path_error("opening", path, errno);
   bytes->clear();
   char buffer[16 << 10];
   while (true) {
     const ssize_t n = ::read(file.get(), buffer, sizeof buffer);
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return failed("reading", path, errno);
+    if (n < 0) return path_error("reading", path, errno);
     if (n == 0) return {};
     bytes->append(buffer, static_cast<size_t>(n));
   }
@@ -133,13 +133,13 @@ Status read_file(const std::string& path, std::string* bytes) {
 
 Status read_file_part(const std::string& path, uint64_t offset, size_t size, std::string* bytes) {
   const Descriptor file(path, O_RDONLY);
-  if (file.get() < 0) return failed("opening", path, errno);
+  if (file.get() < 0) return path_error("opening", path, errno);
   bytes->resize(size);
   size_t done = 0;
   while (done < size) {
     const ssize_t n = ::pread(file.get(), bytes->data() + done, size - done, static_cast<off_t>(offset + done));
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return failed("reading", path, errno);
+    if (n < 0) return path_error("reading", path, errno);
     if (n == 0) break;
     done += static_cast<size_t>(n);
   }
@@ -149,17 +149,17 @@ Status read_file_part(const std::string& path, uint64_t offset, size_t size, std
 
 Status append_to_file(const std::string& path, std::string_view bytes) {
   Descriptor file(path, O_WRONLY | O_CREAT | O_APPEND);
-  if (file.get() < 0) return failed("opening", path, errno);
+  if (file.get() < 0) return path_error("opening", path, errno);
   (void)::lseek(file.get(), 0, SEEK_END);  // write_paced() counts from there
-  if (!write_paced(file.get(), bytes)) return failed("writing", path, errno);
-  if (file.close() != 0) return failed("closing", path, errno);
+  if (!write_paced(file.get(), bytes)) return path_error("writing", path, errno);
+  if (file.close() != 0) return path_error("closing", path, errno);
   return {};
 }
 
 Status make_private_directory(const std::string& path) {
   for (size_t at = path.find('/', 1);; at = path.find('/', at + 1)) {
     const std::string part = path.substr(0, at);
-    if (::mkdir(part.c_str(), 0700) != 0 && errno != EEXIST) return failed("creating the directory", path, errno);
+    if (::mkdir(part.c_str(), 0700) != 0 && errno != EEXIST) return path_error("creating the directory", path, errno);
     if (at == std::string::npos) return {};
   }
 }
@@ -169,35 +169,35 @@ Status list_directory(const std::string& path, std::vector<std::string>* names) 
   std::error_code error;
   for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error))
     names->push_back(it->path().filename());
-  if (error) return failed("listing", path, error.value());
+  if (error) return path_error("listing", path, error.value());
   std::sort(names->begin(), names->end());
   return {};
 }
 
 Status give_to_owner_of(const std::string& directory, const std::string& path) {
   struct stat owner {};
-  if (::stat(directory.c_str(), &owner) != 0) return failed("checking", directory, errno);
+  if (::stat(directory.c_str(), &owner) != 0) return path_error("checking", directory, errno);
   if (::geteuid() != 0 || owner.st_uid == 0) return {};
   const auto give = [&owner](const std::string& name) {
     return ::lchown(name.c_str(), owner.st_uid, owner.st_gid) == 0 ? Status()
-                                                                   : failed("changing the owner of", name, errno);
+                                                                   : path_error("changing the owner of", name, errno);
   };
   std::error_code error;
   fs::recursive_directory_iterator it(path, error);
   for (; !error && it != fs::recursive_directory_iterator(); it.increment(error)) KV_RETURN_IF_ERROR(give(it->path()));
-  if (error) return failed("listing", path, error.value());
+  if (error) return path_error("listing", path, error.value());
   return give(path);
 }
 
 Status checksum_file(const std::string& path, uint64_t* sum) {
   const Descriptor file(path, O_RDONLY);
-  if (file.get() < 0) return failed("opening", path, errno);
+  if (file.get() < 0) return path_error("opening", path, errno);
   Checksum running;
   std::string buffer(256 << 10, '\0');
   while (true) {
     const ssize_t n = ::read(file.get(), buffer.data(), buffer.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return failed("reading", path, errno);
+    if (n < 0) return path_error("reading", path, errno);
     if (n == 0) break;
     running.add(std::string_view(buffer).substr(0, static_cast<size_t>(n)));
   }

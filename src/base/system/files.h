@@ -20,6 +20,9 @@ namespace kv {
 // Errors of all further functions: Internal, with the path and the system's message; NotFound when the path does not
 // exist.
 
+// Makes such an error. `what` is a verb such as "listing", and `error` an errno.
+Status path_error(const char* what, const std::string& path, int error);
+
 // Syncs a file's contents, or the names in a directory.
 Status sync_path(const std::string& path);
 // Syncs the directory, everything in it, and its parent directory.

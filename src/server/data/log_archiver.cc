@@ -56,7 +56,7 @@ void LogArchiver::resume(const archive::Timeline& timeline) {
   constexpr uint64_t kForGrowth = 2;
   place_->keep_room_for_backups((backups_to_come + kForGrowth) * timeline.backups.back().bytes);
   if (last_) return;
-  place_identity_ = place_->identity().value_or(0);
+  place_identity_ = place_->identity().value_or({});
   // The earliest end that this member's log can continue. That also fills a gap which another member has left.
   for (const archive::Timeline::Span& span : timeline.spans()) {
     last_ = span.to;
@@ -89,7 +89,8 @@ void LogArchiver::stand_by() {
 int64_t LogArchiver::work() {
   if (!last_) return INT64_MAX;
   if (const int64_t now_ms = clock_.monotonic_ms(); now_ms >= due_ms_) {
-    if (place_->identity().value_or(place_identity_) != place_identity_) {
+    const auto identity = place_->identity();
+    if (identity.value_or(place_identity_) != place_identity_) {
       log_warning(
           "the directory of the backups is another one now: going on from what is there. Was it mounted or unmounted?",
           {{"to", schedule_.to}});
@@ -97,7 +98,7 @@ int64_t LogArchiver::work() {
       has_lost_place_ = true;
       return 0;
     }
-    const Result<bool> all = write_next();
+    const Result<bool> all = identity.ok() ? write_next() : identity.status();
     if (all.ok()) {
       due_ms_ = *all ? now_ms + schedule_.log_interval_ms : 0;
     } else {
@@ -151,7 +152,8 @@ Result<bool> LogArchiver::write_next() {
 }
 
 Status LogArchiver::write_checked(const archive::Name& name, const std::string& bytes) {
-  if (!has_room_(bytes.size())) return {Code::kResourceExhausted, "the member needs the rest of this disk"};
+  if (!has_room_(place_identity_.device, bytes.size()))
+    return {Code::kResourceExhausted, "the member needs the rest of this disk"};
   if (files_ >= max_files()) return {Code::kResourceExhausted, "the place has too many files"};
   std::string_view left = bytes;
   KV_RETURN_IF_ERROR(place_->write(name, bytes.size(), [&](std::string* piece) {

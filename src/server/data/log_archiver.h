@@ -20,8 +20,8 @@ namespace kv::server {
 
 class LogArchiver {
  public:
-  // Whether the disk of the backups may take a file of this size.
-  using HasRoom = std::function<bool(size_t bytes)>;
+  // Whether the disk of the backups, with that st_dev, may take a file of this size.
+  using HasRoom = std::function<bool(uint64_t device, size_t bytes)>;
 
   // All references must outlive it. With a `log_interval_ms` of 0 it archives nothing.
   LogArchiver(const archive::Schedule& schedule, std::unique_ptr<archive::Place> place, const raft::LogReader& log,
@@ -70,7 +70,7 @@ class LogArchiver {
   std::optional<archive::Name> last_;  // where the archive ends; nullopt: this member does not archive
   int64_t due_ms_ = 0;                 // by the monotonic clock
   uint64_t lost_up_to_ = 0;
-  uint64_t place_identity_ = 0;  // when `last_` was found there
+  archive::Place::Identity place_identity_;  // when `last_` was found there
   bool has_lost_place_ = false;
   size_t files_ = 0;                               // in the place
   std::deque<std::pair<int64_t, uint64_t>> seen_;  // times and applied indexes, while it stands by

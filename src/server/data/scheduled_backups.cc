@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/disk/hang_guard.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/stopwatch.h"
@@ -64,13 +65,16 @@ Status ScheduledBackups::start(const archive::Schedule& schedule, Ports ports) {
   backup_metrics().interval.set(static_cast<double>(schedule.interval_ms) / 1000);
   LogArchiver::show_metrics(schedule);
   if (schedule.interval_ms == 0) return {};
-  auto place = archive::Place::at(schedule.to);
+  const auto make_place = [&] {
+    return archive::Place::at(schedule.to, archive::Links::kFollowAll, HangGuard::kUsualPatience);
+  };
+  auto place = make_place();
   if (!place.ok()) return place.status();
   place_ = *std::move(place);
   schedule_ = schedule;
   ports_ = std::move(ports);
   // The log has a Place of its own: it is written while a backup is on its way, and after that was cancelled.
-  auto for_log = archive::Place::at(schedule.to);
+  auto for_log = make_place();
   if (!for_log.ok()) return for_log.status();
   archiver_ = std::make_unique<LogArchiver>(schedule_, *std::move(for_log), *ports_.log, *ports_.state, *ports_.clock,
                                             ports_.has_room_for_log);
