@@ -533,13 +533,14 @@ class Migrate(unittest.TestCase):
         self.ctl(source, "alarm", "disarm")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
 
-    def test_a_destination_without_space_does_not_take_over(self):
+    def test_a_destination_with_an_alarm_does_not_take_over(self):
         source, _ = self.start("etcd", "old")
         target, _, _ = self.follower(source)
-        self.call(target, "maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=77)
-        self.assertRegex(self.migrate(source, target, "--cut-over").stderr, "NOSPACE.*the source accepts writes again")
+        for alarm in "NOSPACE", "CORRUPT":
+            self.call(target, "maintenance/alarm", action="ACTIVATE", alarm=alarm, memberID=77)
+            self.assertRegex(self.migrate(source, target, "--cut-over").stderr, alarm + ".*the source accepts writes again")
+            self.ctl(target, "alarm", "disarm")
         self.ctl(source, "put", "a", "1")
-        self.ctl(target, "alarm", "disarm")
         self.assertEqual(self.migrate(source, target, "--cut-over").returncode, 0)
 
     def test_nor_does_one_above_its_quota(self):

@@ -110,9 +110,11 @@ Status Migration::check_not_closed_for_another() {
 }
 
 // While the source is quiet, no repeated write shows that. Neither cluster would accept writes afterwards.
-Status Migration::check_destination_has_space() {
+Status Migration::check_destination_alarms() {
   const auto alarms = to_.client->alarm_list(call_);
   if (!alarms.ok()) return alarms.status();
+  if (std::ranges::count(alarms->alarms, client::AlarmType::kCorrupt, &client::Alarm::type) > 0)
+    return {Code::kFailedPrecondition, "the destination has the alarm CORRUPT: see `kvctl doctor` there"};
   if (std::ranges::count(alarms->alarms, client::AlarmType::kNoSpace, &client::Alarm::type) == 0) return {};
   return {Code::kFailedPrecondition,
           "the destination has the alarm NOSPACE: make room there, and disarm it if it stays"};
@@ -442,7 +444,7 @@ Result<Migration::CutOver> Migration::finish_closed() {
   if (!here.ok()) return here.status();
   if (here->header.revision != newest_) return not_a_copy("it has made a revision of its own");
   KV_RETURN_IF_ERROR(check_not_closed_for_another());
-  KV_RETURN_IF_ERROR(check_destination_has_space());
+  KV_RETURN_IF_ERROR(check_destination_alarms());
   KV_RETURN_IF_ERROR(destination_->prepare_to_open());
   const auto still_closed = source_is_closed(call_);
   if (!still_closed.ok()) return still_closed.status();

@@ -76,7 +76,7 @@ class Migration {
   Result<client::WatchResponse> next_changes(std::chrono::steady_clock::time_point deadline);
   Result<bool> source_is_closed(const client::CallOptions& call);
   Status check_not_closed_for_another();
-  Status check_destination_has_space();
+  Status check_destination_alarms();
   Status check_source_refuses_writes();
   Status compare(int64_t revision, int64_t* keys);
   Status note_source(const client::ResponseHeader& header);
