@@ -6,6 +6,7 @@ usage: damaged_files_test.py KVD KVCTL
 import base64
 import ctypes
 import itertools
+import mmap
 import os
 import re
 import shutil
@@ -211,6 +212,48 @@ class Manifest(WithMember):
             self.assertEqual(self.member.get("k"), str(number))
             self.member.end()
         self.assertIn("ignoring the torn last record", self.member.log())
+
+    def mount_an_image(self):
+        """The data directory is on it from now on. Changes of that file reach the disk, but not the kernel's cache."""
+        image, mount = self.directory / "image", self.directory / "mount"
+        mount.mkdir()
+        made = subprocess.run(["sh", "-c", 'mkfs.ext4 -q -b 4096 "$0" 200M && mount -o loop "$0" "$1"', image, mount], capture_output=True)
+        if made.returncode != 0:
+            self.skipTest("needs a loop device")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", mount], check=True)
+        self.data = mount / "data"
+        self.member.data_dir = str(self.data)
+        return image
+
+    def test_a_merge_that_only_the_cache_has_recorded_costs_no_table(self):
+        image = self.mount_an_image()
+        self.start()
+        for value in "ab":
+            self.member.put("k", value)
+            self.save()
+        inputs = {table: table.read_bytes() for table in self.data.glob("state/*.sst")}
+        before_merge = self.path().stat().st_size
+        self.member.call("/v3/maintenance/defragment", {}, timeout=60)
+        self.member.end()
+        self.member.flags.append("--min-free-bytes=1000000000")
+
+        def keeps_the_inputs():
+            for table, content in inputs.items():
+                table.write_bytes(content)
+            waits = self.member.log().count("waiting for free space")
+            self.member.start()
+            until(lambda: self.member.log().count("waiting for free space") > waits, what="the member waits")
+            self.member.end()
+            return all(table.exists() for table in inputs)
+
+        self.assertFalse(keeps_the_inputs())
+        recorded = self.path().read_bytes()
+        with open(image, "r+b") as file, mmap.mmap(file.fileno(), 0) as disk:  # as after a sync that has failed
+            for at in range(before_merge // 4096 * 4096, len(recorded), 4096):
+                self.assertGreater(block := disk.find(recorded[at:at + 4096].ljust(4096, b"\0")), 0)
+                disk[block:block + 4096] = recorded[:before_merge][at:].ljust(4096, b"\0")
+        self.assertEqual(self.path().read_bytes(), recorded)
+        self.assertTrue(keeps_the_inputs())
 
     def test_zeros_over_what_only_the_state_has_are_damage(self):
         self.make_backup()

@@ -22,6 +22,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from hanging_mount import let_hang
 from json_stream import JsonStream
 from kvd_process import Member, Refused, Unreachable, cluster, succeeds, until
 
@@ -290,6 +291,20 @@ class IoError(unittest.TestCase):
         self.assertIn(b'"TTL":"600"', self.enterContext(urllib.request.urlopen(renewal, timeout=60)).readline())
         os.remove(self.trigger)
         until(lambda: b"created" in watch().readline(), what="it takes watches again")
+
+    def test_the_status_does_not_wait_for_a_mount_that_hangs_while_a_table_is_written(self):
+        member = Member(KVD, "m0", self.directory + "/data", self.directory + "/log")
+        self.addCleanup(member.end)
+        until(member.start(self.shim).serves)
+        member.put("k", "v", timeout=60)
+        tables = lambda: set(Path(member.data_dir).glob("state/*.sst"))
+        before = tables()
+        self.fail_disk("hang-state")
+        with self.assertRaises((Refused, Unreachable)):
+            member.call("/v3/maintenance/defragment", {}, timeout=1)
+        until(lambda: tables() - before, what="a flush has begun")
+        let_hang(self, member.data_dir)
+        self.assertIn("dbSize", member.call("/v3/maintenance/status", {}, timeout=60))
 
     def test_keep_alives_leave_a_follower_that_hangs_with_its_disk_once_the_leader_changes(self):
         members = cluster(KVD, self.directory, 3, flags=["--pipeline-threads=1"])
