@@ -26,16 +26,16 @@ constexpr const char* kStartedVariable = "_KVD_HAS_STARTED";
 constexpr const char* kRestartedVariable = "_KVD_HAS_RESTARTED";
 
 // The free space for the directory or, if it doesn't exist yet, for the nearest one above it.
-std::optional<kv::server::DiskRoom> room_for(const std::string& directory) {
+std::optional<kv::DiskRoom> room_for(const std::string& directory) {
   std::error_code error;
   std::filesystem::path path = std::filesystem::absolute(directory, error);
   while (!error && !std::filesystem::exists(path, error) && path.has_relative_path()) path = path.parent_path();
-  return error ? std::nullopt : kv::server::disk_room(path);
+  return error ? std::nullopt : kv::disk_room(path);
 }
 
 struct Shortage {
   std::string directory;
-  uint64_t free_bytes;
+  kv::DiskRoom room;
   uint64_t needed_bytes;
 };
 
@@ -53,7 +53,7 @@ std::optional<Shortage> find_shortage(const kv::server::MemberOptions& member) {
                                  ? static_cast<uint64_t>(member.min_free_bytes)
                                  : kv::server::log_reserve_bytes(room->total_bytes, member.min_free_bytes);
     const uint64_t needed = std::max(kLeastBytes, reserve / 2);
-    if (room->free_bytes < needed) return Shortage{directory, room->free_bytes, needed};
+    if (room->free_bytes < needed) return Shortage{directory, *room, needed};
   }
   return std::nullopt;
 }
@@ -98,7 +98,8 @@ int wait_for_room(const kv::server::MemberOptions& member, const sigset_t& stop_
     if (!std::exchange(told, true)) {
       kv::log_error("the disk is full: waiting for free space before starting",
                     {{"directory", shortage->directory},
-                     {"free_bytes", shortage->free_bytes},
+                     {"short_of", shortage->room.lacks_inodes ? "inodes" : "bytes"},
+                     {"free_bytes", shortage->room.free_bytes},
                      {"needed_bytes", shortage->needed_bytes}});
     }
     const timespec second{.tv_sec = 1, .tv_nsec = 0};

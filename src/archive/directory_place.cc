@@ -14,6 +14,7 @@
 #include <random>
 #include <utility>
 
+#include "base/disk/disk_room.h"
 #include "base/disk/hang_guard.h"
 #include "base/privilege/pinned_directory.h"
 #include "base/system/files.h"
@@ -106,6 +107,15 @@ Status check_room(const std::string& directory, uint64_t size_bytes, uint64_t ke
                                         (kept_bytes > 0 ? ", beside the room for the next backups" : "")};
 }
 
+// The log has thousands of small files a day. Only a new backup lets them expire, so that may take the rest.
+Status check_inodes(const std::string& directory) {
+  const std::optional<DiskRoom> room = disk_room(directory);
+  if (!room || room->free_inodes >= room->total_inodes / 10) return {};
+  return {Code::kResourceExhausted,
+          directory +
+              ": less than a tenth of the disk's inodes is free: keep fewer backups, or archive the log less often"};
+}
+
 // A process that was killed leaves the backup that it was writing.
 void remove_if_abandoned(const std::string& directory, const std::string& text) {
   constexpr auto kAge = std::chrono::hours(24);
@@ -166,8 +176,11 @@ class DirectoryPlace final : public Place {
 
   Status write(const Name& name, uint64_t size_bytes, Give give) override {
     KV_RETURN_IF_ERROR(guard_.run([path = path_] { return make_private_directory(path); }));
-    if (!name.is_log())
+    if (name.is_log()) {
+      KV_RETURN_IF_ERROR(guard_.run([path = path_] { return check_inodes(path); }));
+    } else {
       (void)for_each_name([path = path_](const std::string& text) { remove_if_abandoned(path, text); });
+    }
     KV_RETURN_IF_ERROR(guard_.run([path = path_, size_bytes, kept_bytes = name.is_log() ? backup_bytes_ : 0] {
       return check_room(path, size_bytes, kept_bytes);
     }));
@@ -180,8 +193,12 @@ class DirectoryPlace final : public Place {
       return made;
     });
     if (!file.ok()) return file.status();
+    // A mount of a bucket uploads the whole file when it is synced or closed, and copies it for a rename.
+    constexpr uint64_t kLeastBytesPerMs = 1000;
+    const std::chrono::milliseconds upload_time(size_bytes / kLeastBytesPerMs);
     Status status = fill(*file, give);
-    if (status.ok()) status = guard_.run([file = *file, path] { return file->finish(path); });
+    if (status.ok()) status = guard_.run([file = *file] { return file->sync(); }, upload_time);
+    if (status.ok()) status = guard_.run([file = *file, path] { return file->finish(path); }, upload_time);
     guard_.release(*std::move(file));
     return status;
   }
@@ -226,7 +243,7 @@ class DirectoryPlace final : public Place {
     for (;;) {
       std::string bytes;
       KV_RETURN_IF_ERROR(give(&bytes));
-      if (bytes.empty()) return guard_.run([file] { return file->sync(); });
+      if (bytes.empty()) return {};
       KV_RETURN_IF_ERROR(guard_.run([file, bytes = std::move(bytes)] { return file->write(bytes); }));
     }
   }

@@ -20,10 +20,12 @@ DividedMemory divide_memory(const MemoryChoice& choice, size_t machine_bytes, se
   member.max_leases = server::leases_within(plan.clients);
   // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
   doors.long_answers_exceed_budget = choice.budget == 0;
-  if (choice.budget != 0) member.max_key_bytes = plan.key;
-  // But in a small container, the longest keys would get the member killed at each start.
-  if (choice.budget == 0 && machine_bytes < 4 * kDefaultMemoryBudget)
-    member.max_key_bytes = MemoryPlan(std::max(machine_bytes, kLeastMemoryBudget)).key;
+  // But in a small container, the longest keys or the most users would get the member killed at each start.
+  if (choice.budget != 0 || machine_bytes < 4 * kDefaultMemoryBudget) {
+    const MemoryPlan whole = choice.budget != 0 ? plan : MemoryPlan(std::max(machine_bytes, kLeastMemoryBudget));
+    member.max_key_bytes = whole.key;
+    member.max_auth_bytes = whole.auth;
+  }
   member.spare_read_threads = std::min(member.spare_read_threads, budget / kBudgetPerSpareThread);
   member.watch_copies_bytes = std::min(member.watch_copies_bytes, budget / 16);
   member.watch_large_bytes = plan.clients / 8;

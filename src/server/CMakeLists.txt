@@ -14,7 +14,7 @@ kvd_library(kv_server_offline
 kvd_library(kv_call_turns SOURCES call/call_turns.cc call/shared_pace.cc call/write_window.cc DEPS kv_accept kv_base kv_proto absl::any_invocable)
 
 kvd_library(kv_server
-  SOURCES auth/authorizer.cc guards/auto_compaction.cc data/backups.cc data/scheduled_backups.cc auth/basic_logins.cc cluster/bootstrap.cc guards/corruption_check.cc guards/damage_check.cc guards/defragmenter.cc members/downgrade.cc
+  SOURCES auth/auth_room.cc auth/authorizer.cc guards/auto_compaction.cc data/backups.cc data/scheduled_backups.cc auth/basic_logins.cc cluster/bootstrap.cc guards/corruption_check.cc guards/damage_check.cc guards/defragmenter.cc members/downgrade.cc
           cluster/force_new_cluster.cc cluster/join.cc guards/maintenance_metrics.cc cluster/member_changes_thread.cc cluster/peer_http.cc members/peer_hosts.cc members/peer_table.cc members/removal.cc
           recipes/elections.cc replica/apply_pipeline.cc replica/engine.cc cluster/first_start_inquiry.cc snapshots/incoming_snapshot.cc auth/jwt.cc call/leaderless.cc leases/lease_shares.cc leases/lease_thread.cc recipes/locks.cc apply/long_commands.cc reads/long_reads.cc call/compared_values.cc call/read_weight.cc auth/known_logins.cc auth/login_limit.cc member.cc
           member_auth.cc member_cluster.cc member_guards.cc member_history.cc member_keys.cc member_leases.cc member_maintenance.cc

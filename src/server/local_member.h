@@ -21,6 +21,7 @@
 #include "server/apply/alarms.h"
 #include "server/apply/commands.h"
 #include "server/apply/slow_calls.h"
+#include "server/auth/auth_room.h"
 #include "server/auth/authorizer.h"
 #include "server/auth/catch_up.h"
 #include "server/auth/known_logins.h"
@@ -575,6 +576,7 @@ class LocalMember final : public Member, public MembershipObserver {
   enum class CompactionEnd : uint8_t { kNone, kDone, kFailed };
   std::atomic<CompactionEnd> compaction_end_{CompactionEnd::kNone};  // of the one it asked for; the worker takes it
   SpaceGuard space_;
+  AuthRoom auth_room_{options_.max_auth_bytes};
   static constexpr size_t kMaxLongWrites = 128;
   static constexpr size_t kLongWriteParts = 32;  // what one weighs, in parts of a short transaction
   // These outlive the calls, which hold their turns.
@@ -604,10 +606,10 @@ class LocalMember final : public Member, public MembershipObserver {
   std::atomic<bool> is_ready_{false};
   std::atomic<bool> has_had_leader_{false};  // since the start
   std::atomic<bool> has_lost_log_{false};
-  int64_t had_wals_ms_ = now_ms();           // when the worker last saw all write-ahead logs
-  std::atomic<bool> is_stalled_{false};      // see look_for_stall()
-  std::atomic<bool> is_cut_off_{false};      // it is stalled, and gets no answers from a leader either
-  int64_t reached_leader_ms_ = now_ms();     // the watchdog's own, as the next two
+  int64_t had_wals_ms_ = now_ms();        // when the worker last saw all write-ahead logs
+  std::atomic<bool> is_stalled_{false};   // see look_for_stall()
+  std::atomic<bool> is_cut_off_{false};   // it is stalled, and gets no answers from a leader either
+  int64_t reached_leader_ms_ = now_ms();  // the watchdog's own, as the next two
   int64_t kept_up_ms_ = now_ms();
   uint64_t seen_applied_ = 0;
   std::atomic<uint64_t> offered_index_{0};   // of the last snapshot that this member began to fetch
@@ -617,9 +619,9 @@ class LocalMember final : public Member, public MembershipObserver {
   std::mutex peers_mutex_;  // held in connect_peers(), so that an older list does not replace a newer one
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
-  std::set<uint64_t> forced_out_;                     // by --force-new-cluster; constant once started
-  raft::Index forced_until_;                          // until this is applied, the state still shows those members
-  std::atomic<uint64_t> old_caller_{0};               // the last member that took this one for an earlier one, and when
+  std::set<uint64_t> forced_out_;        // by --force-new-cluster; constant once started
+  raft::Index forced_until_;             // until this is applied, the state still shows those members
+  std::atomic<uint64_t> old_caller_{0};  // the last member that took this one for an earlier one, and when
   std::atomic<int64_t> old_caller_ms_{0};
   bool has_secret_incarnation_ = false;               // see stop_if_gone_back()
   std::atomic<int64_t> doubts_founding_until_ms_{0};  // see stop_if_founded_again()

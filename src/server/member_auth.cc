@@ -7,6 +7,7 @@
 #include "base/system/network.h"
 #include "server/local_member.h"
 #include "store/auth/auth_errors.h"
+#include "store/auth/auth_size.h"
 
 namespace kv::server {
 namespace {
@@ -29,6 +30,21 @@ Status password_too_short(size_t bytes) {
   return {Code::kInvalidArgument, "etcdserver: password is shorter than " + std::to_string(bytes) + " bytes"};
 }
 Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: password has a zero byte"}; }
+
+// Lets `done` hold the room for a change. False: there is none, and `done` has been told.
+template <typename Request, typename Response>
+bool make_room(AuthRoom& room, const store::AuthState& state, const Request& request, Done<Response>& done) {
+  auto claim = room.claim(state, store::growth_by(state, request));
+  if (!claim.ok()) {
+    done(claim.status(), {});
+    return false;
+  }
+  done = [claim = *std::move(claim), done = std::move(done)](Status status, Response&& response) mutable {
+    claim.reset();
+    done(std::move(status), std::move(response));
+  };
+  return true;
+}
 
 }  // namespace
 
@@ -183,6 +199,7 @@ void LocalMember::user_add(CallPtr call, std::unique_ptr<AuthUserAddRequest> req
   request->clear_hashedpassword();
   Secret password(request->mutable_password());
   if (request->name().empty()) return done(store::user_empty_error(), {});
+  if (!make_room(auth_room_, *store_->auth(), *request, done)) return;
   // Scripts make users that have only a certificate by giving an empty password. With etcd, anyone could then log in
   // with that; here no one can.
   if (password.bytes().empty() && options_.auth_min_password_bytes <= 1 && call->at_revision == 0)
@@ -209,6 +226,7 @@ void LocalMember::user_delete(CallPtr call, std::unique_ptr<AuthUserDeleteReques
 
 void LocalMember::user_grant_role(CallPtr call, std::unique_ptr<AuthUserGrantRoleRequest> request,
                                   Done<AuthUserGrantRoleResponse> done) {
+  if (!make_room(auth_room_, *store_->auth(), *request, done)) return;
   propose(call, &kvdpb::Command::set_allocated_auth_user_grant_role, std::move(request), std::move(done));
 }
 
@@ -218,6 +236,7 @@ void LocalMember::user_revoke_role(CallPtr call, std::unique_ptr<AuthUserRevokeR
 }
 
 void LocalMember::role_add(CallPtr call, std::unique_ptr<AuthRoleAddRequest> request, Done<AuthRoleAddResponse> done) {
+  if (!make_room(auth_room_, *store_->auth(), *request, done)) return;
   propose(call, &kvdpb::Command::set_allocated_auth_role_add, std::move(request), std::move(done));
 }
 
@@ -228,6 +247,7 @@ void LocalMember::role_delete(CallPtr call, std::unique_ptr<AuthRoleDeleteReques
 
 void LocalMember::role_grant_permission(CallPtr call, std::unique_ptr<AuthRoleGrantPermissionRequest> request,
                                         Done<AuthRoleGrantPermissionResponse> done) {
+  if (!make_room(auth_room_, *store_->auth(), *request, done)) return;
   propose(call, &kvdpb::Command::set_allocated_auth_role_grant_permission, std::move(request), std::move(done));
 }
 

@@ -220,6 +220,7 @@ void LocalMember::look_after_space() {
   if (disk_is_short && !disk_is_short_) {
     log_warning("the disk is nearly full", {{"data_dir", options_.data_dir},
                                             {"disk_of", space_.is_of_log_disk() ? "wal-dir" : "data-dir"},
+                                            {"short_of", space_.lacks_inodes() ? "inodes" : "bytes"},
                                             {"free_bytes", space_.free_bytes()},
                                             {"reserve_bytes", space_.reserve_bytes()},
                                             {"headroom_bytes", space_.headroom_bytes()},

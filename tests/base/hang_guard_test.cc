@@ -55,6 +55,21 @@ TEST(HangGuard, A_later_call_passes_one_that_hangs) {
   while (!guard.run([] { return Status(); }).ok()) ASSERT_LT(std::chrono::steady_clock::now(), deadline);
 }
 
+Status take_200_ms() {
+  std::this_thread::sleep_for(200ms);
+  return {};
+}
+
+TEST(HangGuard, Long_work_gets_its_time_on_top) { EXPECT_TRUE(HangGuard("/mnt", 1ms).run(take_200_ms, 1h).ok()); }
+
+TEST(HangGuard, A_slow_file_system_gets_more_time_once_a_call_has_ended_late) {
+  const HangGuard guard("/mnt", 1ms);
+  for (int attempts = 1; !guard.run(take_200_ms).ok(); ++attempts) {
+    ASSERT_LT(attempts, 7);
+    std::this_thread::sleep_for(400ms);
+  }
+}
+
 TEST(HangGuard, Cancelling_ends_the_wait_of_another_thread_and_later_ones) {
   const LostServer server;
   HangGuard guard("/mnt", 1h);

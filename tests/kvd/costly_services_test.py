@@ -406,6 +406,47 @@ class CostlyServices(OneMember):
         self.expect_little_memory()
 
 
+class UsersAndRoles(OneMember):
+    def call(self, path, **body):
+        return self.member.call("/v3/auth/" + path, body, timeout=60)
+
+    def add_user(self, name, *roles):
+        self.call("user/add", name=name, options={"no_password": True})
+        for role in roles:
+            self.call("user/grant", user=name, role=role)
+
+    def permit(self, role, key):
+        self.call("role/grant", name=role, perm={"permType": "READWRITE", "key": b64(key)})
+
+    def expect_a_limit(self, add, times):
+        with self.assertRaisesRegex(Refused, "too many users and roles"):
+            for number in range(times):
+                add(str(number))
+        self.expect_little_memory()
+
+    def test_long_names_of_roles(self):
+        self.expect_a_limit(lambda number: self.call("role/add", name=number + LARGE), 100)
+        self.call("role/delete", role="0" + LARGE)
+        self.call("role/add", name="1st" + LARGE)
+
+    def test_long_names_of_users(self):
+        self.expect_a_limit(lambda number: self.add_user(number + LARGE), 100)
+
+    def test_long_permissions(self):
+        self.call("role/add", name="r")
+        self.expect_a_limit(lambda number: self.permit("r", number + LARGE[:1_000_000]), 100)
+
+    def test_combinations_of_large_roles(self):
+        def add_role(name, key):
+            self.call("role/add", name=name)
+            self.permit(name, key)
+
+        add_role("shared", LARGE[:500_000])
+        for number in range(50):  # these share one copy
+            self.add_user(f"same{number}", "shared")
+        self.expect_a_limit(lambda number: add_role(number, number * 3000) or self.add_user(number, "shared", number), 200)
+
+
 class Hoarders(OneMember):
     """They fill the clients' part of the budget. The process has room to spare, so only one rule can close them."""
 

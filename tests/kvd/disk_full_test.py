@@ -6,9 +6,11 @@ usage: disk_full_test.py KVD
 """
 import base64
 import contextlib
+import json
 import os
 import shutil
 import signal
+import subprocess
 import threading
 import time
 import unittest
@@ -37,6 +39,51 @@ class DiskFull(DiskCase):
         self.assertEqual(member.start().process.wait(timeout=60), 1)  # these files are not etcd's
         self.assertFalse(os.path.exists(data + "/converting"), member.log())
         self.assertEqual(member.log().count("needs up to"), 1)
+
+    def leave_inodes(self, disk, count):
+        room = os.statvfs(disk)
+        subprocess.run(["mount", "-o", f"remount,nr_inodes={room.f_files - room.f_ffree + count}", disk], check=True)
+
+    def test_inodes_count_like_bytes(self):
+        disk = self.small_disk(256)
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log"))
+        until(member.serves)
+        self.leave_inodes(disk, 20_000)
+        for number in range(20_000 - 20):
+            Path(disk, str(number)).touch()
+        until(lambda: member.alarms() and "short_of=inodes" in member.log(), what="an alarm that names the inodes")
+        member.end()
+        self.leave_inodes(disk, 0)
+        member.start()
+        until(lambda: "waiting for free space" in member.log())
+        self.leave_inodes(disk, 20_000)
+        until(member.serves)
+
+    def test_the_archived_log_leaves_inodes_for_the_member_and_its_backups(self):
+        disk = self.small_disk(64)
+        self.leave_inodes(disk, 20_000)
+        for number in range(17_900):
+            Path(disk, str(number)).touch()
+        member = self.run_member(Member(KVD, "m0", disk + "/data", self.directory + "/log", flags=[
+            "--backup-schedule=every 2s", f"--backup-to={disk}/backups", "--backup-log-interval=100ms"]))
+        until(member.serves)
+        until(lambda: member.put("k", "v", timeout=60) and "inodes is free" in member.log(), seconds=120)
+        made = member.log().count("scheduled backup made")
+        until(lambda: member.log().count("scheduled backup made") > made)
+        member.put("k", "v", timeout=60)
+
+    def test_the_audit_log_says_how_many_lines_a_full_disk_has_cost(self):
+        audit = Path(self.small_disk(1), "audit")
+        audit.write_text(torn := "{" * 4096)
+        (filler := audit.with_name("filler")).write_bytes(bytes((1 << 20) - len(torn)))
+        member = self.run_member(Member(KVD, "m0", self.directory + "/data", self.directory + "/log", flags=[f"--audit-log={audit}"]))
+        until(member.serves)
+        for number in range(1, 4):  # each also loses the line that tells of the earlier ones
+            member.put("k", "v", timeout=60)
+            until(lambda: metric(member, "kvd_audit_dropped_lines_total") == number)
+        filler.unlink()
+        member.end(signal.SIGTERM)
+        self.assertEqual([json.loads(line).get("missing_lines") for line in audit.read_text().splitlines()[1:]], [3])
 
     def test_one_member_refuses_before_the_disk_is_full_and_goes_on_when_there_is_room(self):
         disk = self.small_disk(96)

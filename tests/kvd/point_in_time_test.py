@@ -277,7 +277,7 @@ class PointInTime(BackupCase):
         older.unlink()
         self.assertIn("There is no older backup", self.refused("--latest"))
 
-    def test_a_backup_ends_a_gap_and_a_member_that_stops_archives_the_rest(self):
+    def start_with_a_gap(self, before_start=lambda member: None):
         member = self.start("m", *self.flags(log="1h"))
         until(lambda: metric(member, "kvd_backup_log_last_success_timestamp_seconds"))
         member.end(signal.SIGTERM)
@@ -291,12 +291,23 @@ class PointInTime(BackupCase):
                 time.sleep(0.02)
             member.end(signal.SIGTERM)
             member.flags = flags
+            before_start(member)
             until(member.start().serves)
-            until(lambda: metric(member, "kvd_backup_log_last_success_timestamp_seconds"))
+            until(lambda: metric(member, "kvd_backup_log_last_success_timestamp_seconds") or metric(member, "kvd_backup_log_gaps_total"))
             return metric(member, "kvd_backup_log_gaps_total") or member.end(signal.SIGTERM)
 
         until(log_was_cut)
-        until(lambda: metric(member, 'kvd_backups_total{result="ok"}'))
+        return member
+
+    def test_the_log_after_a_gap_does_not_count_as_archived_before_a_backup(self):
+        member = self.start_with_a_gap(lambda member: os.makedirs(member.data_dir + "/backup/scheduled/in the way", exist_ok=True))
+        until(lambda: metric(member, 'kvd_backups_total{result="failed"}'))
+        self.assertEqual(metric(member, "kvd_backup_log_last_success_timestamp_seconds"), 0)
+
+    def test_a_backup_ends_a_gap_and_a_member_that_stops_archives_the_rest(self):
+        member = self.start_with_a_gap()
+        until(lambda: metric(member, "kvd_backup_log_last_success_timestamp_seconds"))
+        self.assertEqual(metric(member, 'kvd_backups_total{result="ok"}'), 1)
         lost = int(re.search(r"has a gap.*after_revision=(\d+)", member.log())[1]) + 1
         self.assertIn("has a gap", self.refused(f"--to-revision={lost}"))
         put(member, "last")

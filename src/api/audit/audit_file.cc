@@ -12,6 +12,7 @@
 
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/system/files.h"
 
 namespace kv::api {
 
@@ -37,6 +38,7 @@ struct AuditFile::Opened {
 
   const int fd;
   struct stat about {};
+  bool is_torn = false;  // it may end within a line; not for the threads of the guard
 };
 
 AuditFile::AuditFile(std::string path, std::chrono::milliseconds patience)
@@ -55,6 +57,9 @@ Result<std::shared_ptr<AuditFile::Opened>> AuditFile::open_path(const std::strin
   auto file = std::make_shared<Opened>(fd);
   if (::fstat(fd, &file->about) != 0) return error();
   ::fcntl(fd, F_SETFL, O_APPEND | O_NONBLOCK);  // it may be a pipe, such as /dev/stdout
+  std::string last;
+  if (S_ISREG(file->about.st_mode) && file->about.st_size > 0)
+    file->is_torn = read_file_part(path, file->about.st_size - 1, 1, &last).ok() && !last.empty() && last != "\n";
   return file;
 }
 
@@ -77,15 +82,15 @@ Result<uint64_t> AuditFile::follow_name() {
 }
 
 Result<size_t> AuditFile::write(const std::shared_ptr<const std::string>& lines, size_t offset) {
-  if (offset == 0 && is_torn_) {
+  if (offset == 0 && file_->is_torn) {
     const Result<size_t> size = guard_.run([file = file_] { return file->write("\n"); });
     if (size.value_or(0) == 0) return size;
-    is_torn_ = false;
+    file_->is_torn = false;
   }
   const Result<size_t> size =
       guard_.run([file = file_, lines, offset] { return file->write(std::string_view(*lines).substr(offset)); });
-  if (size.value_or(0) > 0) is_torn_ = (*lines)[offset + *size - 1] != '\n';
-  if (size.status() == Code::kDeadlineExceeded) is_torn_ = true;
+  if (size.value_or(0) > 0) file_->is_torn = (*lines)[offset + *size - 1] != '\n';
+  if (size.status() == Code::kDeadlineExceeded) file_->is_torn = true;
   return size;
 }
 

@@ -39,7 +39,6 @@ class AuditFile {
   const std::string path_;
   HangGuard guard_;
   std::shared_ptr<Opened> file_;
-  bool is_torn_ = false;  // the file may end within a line
 };
 
 }  // namespace kv::api

@@ -26,6 +26,7 @@ constexpr size_t kMaxKeptBytes = 4 << 20;
 constexpr size_t kFullLineBytes = 16 << 10;
 constexpr auto kGather = std::chrono::milliseconds(50);
 constexpr size_t kGatheredBytes = 512 << 10;  // more than this is written at once
+constexpr std::string_view kMissingField = R"(","missing_lines":)";
 
 std::string_view name_of(Deed deed) {
   switch (deed) {
@@ -137,6 +138,7 @@ AuditLog::~AuditLog() {
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
+    tell_of_missing(std::chrono::steady_clock::now());
     give_up_at_ = std::chrono::steady_clock::now() + kLastLinesTime;
   }
   file_.cancel(kLastLinesTime);
@@ -158,6 +160,12 @@ void AuditLog::begin_line(std::chrono::steady_clock::time_point now) {
   }
   waiting_ += time_text_;
   ++waiting_lines_;
+}
+
+void AuditLog::tell_of_missing(std::chrono::steady_clock::time_point now) {
+  if (missing_ == 0) return;
+  begin_line(now);
+  waiting_.append(kMissingField).append(std::to_string(std::exchange(missing_, 0))).append("}\n");
 }
 
 bool AuditLog::Allowance::take(size_t bytes, std::chrono::steady_clock::time_point now) {
@@ -203,10 +211,7 @@ void AuditLog::ended(const EndedCall& call) {
   }
   // The thread is woken once for all lines of the next moment.
   if (waiting_.empty() || waiting_.size() > kGatheredBytes) changed_.notify_one();
-  if (missing_ > 0) {
-    begin_line(call.ended_at);
-    waiting_.append("\",\"missing_lines\":").append(std::to_string(std::exchange(missing_, 0))).append("}\n");
-  }
+  tell_of_missing(call.ended_at);
   begin_line(call.ended_at);
   waiting_ += rest;
   // The writer's core has read this memory last. Unlocking would wait for the next line to get it back.
@@ -264,7 +269,14 @@ bool AuditLog::write_to_file(const std::shared_ptr<const std::string>& all, uint
 }
 
 bool AuditLog::lose(std::string_view lines, std::string_view why) {
-  const uint64_t lost = count_lines(lines);
+  // A line that tells of missing ones stands for all of them. They were counted as dropped before.
+  uint64_t lost = count_lines(lines), lost_earlier = 0;
+  for (size_t at = lines.find(kMissingField); at != lines.npos; at = lines.find(kMissingField, at + 1)) {
+    uint64_t count = 0;
+    std::from_chars(lines.data() + at + kMissingField.size(), lines.data() + lines.size(), count);
+    lost_earlier += count;
+    --lost;
+  }
   dropped_.add(lost);
   static LogLimit limit;
   if (limit.next()) {
@@ -272,7 +284,7 @@ bool AuditLog::lose(std::string_view lines, std::string_view why) {
               {{"file", to_syslog_ ? _PATH_LOG : options_.target}, {"error", why}, {"lines", lost}});
   }
   const std::lock_guard lock(mutex_);
-  missing_ += lost;
+  missing_ += lost + lost_earlier;
   return false;
 }
 

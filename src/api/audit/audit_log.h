@@ -63,6 +63,7 @@ class AuditLog final : public Activity::Watcher {
   bool lose(std::string_view lines, std::string_view why);
   // Adds all before the quote that ends the time. `now` spares a reading of the wall clock within a millisecond.
   void begin_line(std::chrono::steady_clock::time_point now);
+  void tell_of_missing(std::chrono::steady_clock::time_point now);
 
   const Options options_;
   const bool to_syslog_;

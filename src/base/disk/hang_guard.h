@@ -23,22 +23,23 @@ class HangGuard {
   static constexpr std::chrono::minutes kUsualPatience{1};
 
   // `path` names what the calls use, in errors. The time for a call is `patience`, and doubles with each call that
-  // still hangs, up to an hour. So few threads are left behind. Zero: calls run on the caller's thread, without a
-  // limit.
+  // still hangs. So few threads are left behind. One that ends late shows a slow file system: from then on, calls get
+  // twice its time. Both stop at an hour. Zero: calls run on the caller's thread, without a limit.
   HangGuard(std::string path, std::chrono::milliseconds patience);
 
   // Returns what `call` returns, which is a Status or a Result, or DeadlineExceeded. After that error the call goes on,
   // so it must own all that it uses. It is destroyed on its own thread: closing a file can hang too.
+  // `extra`: the time that its work may take, on top of the patience.
   template <typename Call>
-  std::invoke_result_t<Call&> run(Call call) const {
+  std::invoke_result_t<Call&> run(Call call, std::chrono::milliseconds extra = {}) const {
     const auto result = std::make_shared<std::optional<std::invoke_result_t<Call&>>>();
-    KV_RETURN_IF_ERROR(wait_for([result, call = std::move(call)]() mutable { result->emplace(call()); }));
+    KV_RETURN_IF_ERROR(wait_for([result, call = std::move(call)]() mutable { result->emplace(call()); }, extra));
     return std::move(**result);
   }
 
   // Releases `owner` in that way.
   void release(std::shared_ptr<void> owner) const {
-    (void)wait_for([owner = std::move(owner)] {});
+    (void)wait_for([owner = std::move(owner)] {}, {});
   }
 
   // No call is waited for beyond `grace` from now, whenever it begins.
@@ -47,7 +48,7 @@ class HangGuard {
  private:
   struct Shared;
 
-  Status wait_for(absl::AnyInvocable<void()> call) const;
+  Status wait_for(absl::AnyInvocable<void()> call, std::chrono::milliseconds extra) const;
 
   const std::string path_;
   const std::chrono::milliseconds patience_;

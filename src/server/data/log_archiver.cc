@@ -55,6 +55,8 @@ void LogArchiver::resume(const archive::Timeline& timeline) {
   const uint64_t backups_to_come = schedule_.keep - std::min<uint64_t>(schedule_.keep, timeline.backups.size()) + 1;
   constexpr uint64_t kForGrowth = 2;
   place_->keep_room_for_backups((backups_to_come + kForGrowth) * timeline.backups.back().bytes);
+  if (lost_up_to_ > backed_up_) due_ms_ = 0;  // so the metric soon shows that the gap has ended
+  backed_up_ = timeline.backups.back().name.index;
   if (last_) return;
   place_identity_ = place_->identity().value_or({});
   // The earliest end that this member's log can continue. That also fills a gap which another member has left.
@@ -147,7 +149,8 @@ Result<bool> LogArchiver::write_next() {
     hold_from(name.index);
     if (name.index < end) return false;
   }
-  archiver_metrics().last_success.set(static_cast<double>(now_ms) / 1000);
+  // What follows a gap can be restored only from a later backup.
+  if (lost_up_to_ <= backed_up_) archiver_metrics().last_success.set(static_cast<double>(now_ms) / 1000);
   return true;
 }
 

@@ -30,7 +30,8 @@ class LogArchiver {
   // Shows the metrics, also on a member that makes no backups.
   static void show_metrics(const archive::Schedule& schedule);
 
-  // Goes on after what `timeline` has, unless it is archiving already. Does nothing before the first backup.
+  // Goes on after what `timeline` has, unless it is archiving already. Call it after each backup. Does nothing before
+  // the first.
   void resume(const archive::Timeline& timeline);
   // The place has this many files, of all clusters. The log stops before they are too many to be listed, because
   // backups and restores would fail then.
@@ -70,6 +71,7 @@ class LogArchiver {
   std::optional<archive::Name> last_;  // where the archive ends; nullopt: this member does not archive
   int64_t due_ms_ = 0;                 // by the monotonic clock
   uint64_t lost_up_to_ = 0;
+  uint64_t backed_up_ = 0;                   // the index of the newest backup
   archive::Place::Identity place_identity_;  // when `last_` was found there
   bool has_lost_place_ = false;
   size_t files_ = 0;                               // in the place

@@ -1,7 +1,5 @@
 #include "server/guards/space_guard.h"
 
-#include <sys/statvfs.h>
-
 #include <algorithm>
 
 namespace kv::server {
@@ -9,13 +7,14 @@ namespace {
 
 constexpr uint64_t kReserveBytes = 256 << 20;
 
-// All in bytes.
+// The numbers are bytes.
 struct Disk {
   Disk(const DiskRoom& room, uint64_t reserve_bytes, uint64_t unwritten_bytes, uint64_t headroom_bytes)
       : free(static_cast<int64_t>(room.free_bytes)),
         reserve(static_cast<int64_t>(reserve_bytes)),
         unwritten(static_cast<int64_t>(unwritten_bytes)),
-        headroom(static_cast<int64_t>(headroom_bytes)) {}
+        headroom(static_cast<int64_t>(headroom_bytes)),
+        lacks_inodes(room.lacks_inodes) {}
 
   int64_t for_copy() const { return free - unwritten; }
   int64_t for_log() const { return for_copy() - reserve / 2; }
@@ -24,16 +23,10 @@ struct Disk {
   double reserves_left() const { return static_cast<double>(for_growth()) / static_cast<double>(reserve + 1); }
 
   int64_t free, reserve, unwritten, headroom;
+  bool lacks_inodes;
 };
 
 }  // namespace
-
-std::optional<DiskRoom> disk_room(const std::string& path) {
-  struct statvfs found {};
-  if (statvfs(path.c_str(), &found) != 0) return std::nullopt;
-  const uint64_t block = found.f_frsize != 0 ? found.f_frsize : found.f_bsize;
-  return DiskRoom{found.f_bavail * block, found.f_blocks * block};
-}
 
 uint64_t default_reserve_bytes(uint64_t disk_bytes) { return std::min(kReserveBytes, disk_bytes / 20); }
 
@@ -91,6 +84,7 @@ void SpaceGuard::measure_disks(const StateSize& state) {
   is_well_ = of_state.is_well() && of_log.is_well();
   is_of_log_disk_ = of_state.for_growth() > 0 && of_log.reserves_left() < of_state.reserves_left();
   const Disk& shown = is_of_log_disk_ ? of_log : of_state;
+  lacks_inodes_ = shown.lacks_inodes;
   free_bytes_ = static_cast<uint64_t>(shown.free);
   reserve_bytes_ = static_cast<uint64_t>(shown.reserve);
   headroom_bytes_ = static_cast<uint64_t>(shown.headroom);

@@ -20,18 +20,11 @@
 #include <functional>
 #include <mutex>
 #include <optional>
-#include <string>
 
 #include "base/clock.h"
+#include "base/disk/disk_room.h"
 
 namespace kv::server {
-
-struct DiskRoom {
-  uint64_t free_bytes = 0;  // for this process, which may not be root
-  uint64_t total_bytes = 0;
-};
-// Of the file system that holds `path`; nullopt when that can't be determined.
-std::optional<DiskRoom> disk_room(const std::string& path);
 
 // What is kept free by default: 256 MiB, but at most a twentieth of a small disk.
 uint64_t default_reserve_bytes(uint64_t disk_bytes);
@@ -92,6 +85,7 @@ class SpaceGuard {
   uint64_t free_bytes() const { return free_bytes_.load(std::memory_order_relaxed); }
   uint64_t reserve_bytes() const { return reserve_bytes_.load(std::memory_order_relaxed); }
   uint64_t headroom_bytes() const { return headroom_bytes_.load(std::memory_order_relaxed); }
+  bool lacks_inodes() const { return lacks_inodes_.load(std::memory_order_relaxed); }
   bool is_of_log_disk() const { return is_of_log_disk_.load(std::memory_order_relaxed); }
 
  private:
@@ -119,6 +113,7 @@ class SpaceGuard {
   std::atomic<int64_t> spare_log_bytes_{INT64_MAX};
   std::atomic<bool> is_well_{true};
   std::atomic<bool> is_of_log_disk_{false};
+  std::atomic<bool> lacks_inodes_{false};
   std::atomic<uint64_t> headroom_bytes_{0};
   std::atomic<uint64_t> free_bytes_{0};
   std::atomic<uint64_t> reserve_bytes_{0};

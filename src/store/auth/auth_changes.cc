@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "store/auth/auth_errors.h"
+#include "store/auth/auth_size.h"
 #include "store/files/encoding.h"
 
 namespace kv::store {
@@ -59,7 +60,11 @@ class RightsMaker {
     if (!shared || shared->roles != large) shared = large.empty() ? nullptr : find_or_make(large);
     user->readable = shared ? PermittedKeys({shared, &shared->readable}) : PermittedKeys();
     user->writable = shared ? PermittedKeys({shared, &shared->writable}) : PermittedKeys();
-    for (const auto& role : small) add_permitted_keys(*role, &user->readable, &user->writable);
+    user->own_rights_bytes = 0;
+    for (const auto& role : small) {
+      add_permitted_keys(*role, &user->readable, &user->writable);
+      user->own_rights_bytes += size_of_rights(*role);
+    }
   }
 
  private:
@@ -194,6 +199,7 @@ Result<std::shared_ptr<const AuthState>> AuthTable::read(const Records& records)
     rights.derive(&user);
     state->users_[name] = std::make_shared<const AuthUser>(std::move(user));
   }
+  state->bytes_ = size_of(*state);
   return std::shared_ptr<const AuthState>(std::move(state));
 }
 
@@ -262,6 +268,7 @@ void AuthChanges::end_earlier_proofs() {
 
 void AuthChanges::publish() {
   if (!changed_) return;
+  changed_->bytes_ = size_of(*changed_);
   table_.publish(changed_);
   before_ = std::move(changed_);
 }

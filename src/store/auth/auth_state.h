@@ -47,6 +47,7 @@ struct AuthUser {
   bool root = false;
   std::shared_ptr<const LargeRoles> large_roles;  // null: it has none
   PermittedKeys readable, writable;
+  size_t own_rights_bytes = 0;  // the part of those two that it does not share
 };
 
 class AuthState {
@@ -57,6 +58,8 @@ class AuthState {
   bool enabled() const { return enabled_; }
   // Counts the changes of users and roles, and how often authentication was turned off; 1 for a new store, as in etcd.
   uint64_t revision() const { return revision_; }
+  // The memory that all of it takes, by the estimate of auth_size.h. As of the last commit.
+  size_t bytes() const { return bytes_; }
   const Users& users() const { return users_; }
   const Roles& roles() const { return roles_; }
   const AuthUser* user(std::string_view name) const;
@@ -81,6 +84,7 @@ class AuthState {
   bool enabled_ = false;
   uint64_t revision_ = 1;
   uint64_t valid_from_ = 0;  // proofs of an earlier revision are no longer valid, for any user
+  size_t bytes_ = 0;
   Users users_;
   Roles roles_;
 };
