@@ -54,8 +54,10 @@ class File {
     return bytes;
   }
   Status sync() const { return ::fsync(fd_) == 0 ? Status() : error(); }
+  // After sync().
   Status finish(const std::string& new_path) {
-    ::close(std::exchange(fd_, -1));
+    (void)::posix_fadvise(fd_, 0, 0, POSIX_FADV_DONTNEED);     // so its check reads what the disk has
+    if (::close(std::exchange(fd_, -1)) != 0) return error();  // some mounts upload only now
     KV_RETURN_IF_ERROR(rename_durably(path_, new_path));
     is_unfinished_ = false;
     return {};
@@ -101,7 +103,7 @@ Status check_room(const std::string& directory, uint64_t size_bytes, uint64_t ke
   std::error_code error;
   const std::filesystem::space_info space = std::filesystem::space(directory, error);
   kept_bytes = std::min<uint64_t>(kept_bytes, space.capacity / 4);
-  if (error || space.available >= size_bytes + kept_bytes + space.capacity / kReserve) return {};
+  if (error || space.capacity == 0 || space.available >= size_bytes + kept_bytes + space.capacity / kReserve) return {};
   return {Code::kResourceExhausted, directory + ": a file of " + std::to_string(size_bytes >> 20) +
                                         " MiB would leave less than a tenth of the disk free" +
                                         (kept_bytes > 0 ? ", beside the room for the next backups" : "")};

@@ -302,7 +302,7 @@ Status take_over_etcd_data(const std::string& data_dir, const std::string& wal_d
   std::error_code error;
   const uint64_t bytes = fs::file_size(database, error);
   const fs::space_info space = fs::space(data_dir, error);
-  if (!error && space.available < 2 * bytes + kBesideBytes) {
+  if (!error && space.capacity > 0 && space.available < 2 * bytes + kBesideBytes) {
     // Not ResourceExhausted: the daemon would begin anew at once, and again, because it has enough space to start.
     return {Code::kFailedPrecondition, "the disk of " + data_dir + " has " + std::to_string(space.available >> 20) +
                                            " MiB free, and converting etcd's data needs up to " +

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <chrono>
 #include <deque>
-#include <filesystem>
 #include <utility>
 
 #include "base/log.h"
@@ -19,15 +18,14 @@ namespace {
 constexpr int kMaxDamaged = 5;
 
 Status check_room(const std::string& directory, uint64_t bytes, int64_t min_free_bytes) {
-  std::error_code error;
-  const auto space = std::filesystem::space(directory, error);
-  if (error) return {};
+  const std::optional<DiskRoom> room = disk_room(directory);
+  if (!room || room->total_bytes == 0) return {};
   // The log and the old state are still written. A larger reserve must not keep a member from catching up.
-  const uint64_t usual = default_reserve_bytes(space.capacity);
+  const uint64_t usual = default_reserve_bytes(room->total_bytes);
   bytes += min_free_bytes < 0 ? usual : std::min(usual, static_cast<uint64_t>(min_free_bytes));
-  if (space.available >= bytes) return {};
+  if (room->free_bytes >= bytes) return {};
   return {Code::kResourceExhausted, "the snapshot needs " + std::to_string(bytes) + " more bytes in " + directory +
-                                        ", and " + std::to_string(space.available) + " are free"};
+                                        ", and " + std::to_string(room->free_bytes) + " are free"};
 }
 
 }  // namespace
