@@ -24,6 +24,7 @@ constexpr size_t memory_limit(size_t budget, size_t machine_bytes) {
 struct MemoryPlan {
   static constexpr size_t kProgram = 40 << 20;  // code, stacks, and what the allocator keeps
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
+  static constexpr size_t kLongestBounds = 64;  // so many first and last keys of tables may be of the longest size
 
   // `budget` is at least kLeastMemoryBudget.
   explicit constexpr MemoryPlan(size_t budget)

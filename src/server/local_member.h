@@ -400,6 +400,8 @@ class LocalMember final : public Member, public MembershipObserver {
   void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
                       absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
 
+  // Whether the memory budget allows the keys that a command of `bytes` writes.
+  Status check_long_keys(const kvdpb::Command& command, size_t bytes) const;
   // Why a write of that cost must be refused. kRoom also for a short disk, if the other members go on without this one.
   SpaceGuard::Verdict ask_for_space(size_t cost) {
     const auto room = space_.ask(cost);
@@ -438,8 +440,7 @@ class LocalMember final : public Member, public MembershipObserver {
     if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
     const size_t bytes = command.ByteSizeLong();
     if (bytes > std::min(options_.max_request_bytes, raft::kMaxEntryBytes)) return done(errors::too_large(), {});
-    if (bytes > options_.max_key_bytes && longest_key(command) > options_.max_key_bytes)
-      return done(errors::key_too_long(options_.max_key_bytes), {});
+    if (Status refused = check_long_keys(command, bytes); !refused.ok()) return done(std::move(refused), {});
     if (Status refused = alarms_.refuses(command); !refused.ok()) return done(std::move(refused), {});
     // A login must work, or the data could not be saved.
     if (has_lost_log_ && !has_other_voters_ && !call.by_member && !command.has_auth_token())

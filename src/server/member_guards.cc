@@ -154,6 +154,16 @@ void LocalMember::alarm(CallPtr call, std::unique_ptr<AlarmRequest> request, Don
 
 // ---- space ----
 
+Status LocalMember::check_long_keys(const kvdpb::Command& command, size_t bytes) const {
+  constexpr size_t kUsualKeyBytes = 4 << 10;
+  if (bytes <= kUsualKeyBytes || options_.max_key_bytes == SIZE_MAX) return {};
+  const size_t longest = longest_key(command);
+  if (longest > options_.max_key_bytes) return errors::key_too_long(options_.max_key_bytes);
+  if (longest <= kUsualKeyBytes || store_->stats().bound_bytes < options_.max_bound_bytes) return {};
+  return {Code::kResourceExhausted,
+          "etcdserver: too many long keys: defragment, delete some, or raise --memory-budget"};
+}
+
 SpaceGuard::Ports LocalMember::space_ports() {
   SpaceGuard::Ports ports;
   ports.state = [this] {

@@ -195,7 +195,8 @@ Status LocalMember::defragment_state(std::atomic<bool>& cancel) {
 void LocalMember::snapshot(CallPtr call, std::unique_ptr<SnapshotRequest>,
                            std::shared_ptr<Sink<SnapshotResponse>> sink) {
   if (Status refused = require_leader(*call); !refused.ok()) return sink->finish(std::move(refused));
-  backups_.serve(std::move(call), std::move(sink));
+  constexpr size_t kCopiesOfBounds = 3;  // while RocksDB opens a database
+  backups_.serve(std::move(call), std::move(sink), kCopiesOfBounds * store_->stats().bound_bytes);
 }
 
 }  // namespace kv::server

@@ -191,6 +191,7 @@ class RocksStore final : public Store, public Batch::Listener {
     stats.compact_revision = now->published.compact_revision.load(std::memory_order_acquire);
     stats.keys = static_cast<uint64_t>(now->counts.total());
     stats.headroom_bytes = database.headroom_bytes();
+    stats.bound_bytes = database.bound_bytes();
     const uint64_t flushing = database.flushing_bytes();  // first: a flush may end meanwhile
     const Database::Sizes sizes = database.sizes();
     stats.bytes_in_tables = sizes.in_tables;

@@ -144,6 +144,8 @@ struct StoreStats {
   // - A merge writes new tables before it deletes the old ones: up to 768 MiB for each column family.
   // - Deleting a key writes it again, two or three times.
   uint64_t headroom_bytes = 0;
+  // The first and the last key of each table. RocksDB keeps them in memory, about twice, and outside its caches.
+  uint64_t bound_bytes = 0;
 };
 
 // Notified of commits.

@@ -31,6 +31,7 @@ struct Backups::Stream {
   std::shared_ptr<Responses> sink;
   std::string directory;  // empty: no checkpoint yet
   std::unique_ptr<store::BackupBytes> bytes;
+  size_t extra_bytes = 0;
   Stopwatch since_begun;
 };
 
@@ -74,7 +75,7 @@ void Backups::stop() {
   (void)::rmdir(options_.directory.c_str());
 }
 
-void Backups::serve(CallPtr call, std::shared_ptr<Responses> sink) {
+void Backups::serve(CallPtr call, std::shared_ptr<Responses> sink, size_t extra_bytes) {
   auto stream = std::make_shared<Stream>();
   stream->call = std::move(call);
   stream->sink = std::move(sink);
@@ -83,10 +84,12 @@ void Backups::serve(CallPtr call, std::shared_ptr<Responses> sink) {
     const std::lock_guard lock(mutex_);
     if (stopped_) {
       refused = errors::stopped();
-    } else if (streams_.size() >= options_.streams_max) {
+    } else if (streams_.size() >= options_.streams_max ||
+               (!streams_.empty() && extra_bytes_ + extra_bytes > options_.extra_bytes_max)) {
       refused = errors::too_many_requests();
     } else {
       streams_.insert(stream);
+      extra_bytes_ += stream->extra_bytes = extra_bytes;
     }
   }
   if (!refused.ok()) return stream->sink->finish(std::move(refused));
@@ -98,7 +101,7 @@ size_t Backups::memory_bytes() const {
   // Measured in etcd's format, with values of a megabyte. Most of it is blocks of the tables that are being read.
   constexpr size_t kStreamBytes = 9 << 20;
   const std::lock_guard lock(mutex_);
-  return streams_.size() * kStreamBytes;
+  return streams_.size() * kStreamBytes + extra_bytes_;
 }
 
 void Backups::work() {
@@ -194,7 +197,7 @@ void Backups::end(const std::shared_ptr<Stream>& stream) {
     if (error) log_warning("can't remove a checkpoint", {{"directory", stream->directory}, {"error", error.message()}});
   }
   const std::lock_guard lock(mutex_);
-  streams_.erase(stream);
+  if (streams_.erase(stream) > 0) extra_bytes_ -= stream->extra_bytes;
 }
 
 }  // namespace kv::server

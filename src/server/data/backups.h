@@ -32,6 +32,7 @@ class Backups {
     // Size of one response. Clients that limit how much is sent ahead take about one per round trip.
     size_t blob_bytes = 1 << 20;
     size_t queued_bytes_max = 2 << 20;  // of one stream, in its client's front end
+    size_t extra_bytes_max = SIZE_MAX;  // of all streams, see serve(); one alone may take more
   };
   // Makes a checkpoint of the state at `path` and says what is in it.
   using Checkpoint = std::function<Result<store::BackupInfo>(const std::string& path)>;
@@ -51,8 +52,8 @@ class Backups {
   // Streams end with "etcdserver: server stopped". No other thread may be in serve() afterwards.
   void stop();
 
-  // `sink` is finished exactly once. Any thread.
-  void serve(CallPtr call, std::shared_ptr<Responses> sink);
+  // `sink` is finished exactly once. `extra_bytes`: the memory that it takes to open a copy of this state. Any thread.
+  void serve(CallPtr call, std::shared_ptr<Responses> sink, size_t extra_bytes = 0);
   // About what the streams take now, beside what their front ends have queued. Any thread.
   size_t memory_bytes() const;
 
@@ -70,8 +71,9 @@ class Backups {
   const Checkpoint checkpoint_;
   // Holds a stream at most once. Shared, because a front end may still call its callback when everything else is gone.
   const std::shared_ptr<Inbox<std::shared_ptr<Stream>>> turns_;
-  mutable std::mutex mutex_;  // guards the two below
+  mutable std::mutex mutex_;  // guards the three below
   bool stopped_ = true;
+  size_t extra_bytes_ = 0;  // of all streams
   std::set<std::shared_ptr<Stream>> streams_;
   uint64_t made_ = 0;  // checkpoints so far; the thread's own
   std::thread thread_;

@@ -120,6 +120,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   cf.sst_partitioner_factory = tables_with_few_long_keys();
   // Files with many deletions are rewritten soon, so that scans don't have to step over the tombstones for long.
   cf.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(128, 64));
+  cf.table_properties_collector_factories.push_back(TableSizes::bound_collectors());
   rocksdb::BlockBasedTableOptions table;
   table.block_cache = cache;
   table.checksum = rocksdb::kXXH3;
@@ -273,6 +274,8 @@ uint64_t Database::headroom_bytes() const {
   return merges + larger_merge + growth.by_deleting_keys + growth.by_deleting_directories;
 }
 
+uint64_t Database::bound_bytes() const { return table_sizes_->bound_bytes(); }
+
 uint64_t Database::live_bytes() const {
   uint64_t bytes = unflushed_bytes();
   for (auto* family : handles_) bytes += property(family, "rocksdb.live-sst-files-size");
@@ -336,7 +339,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   // History is written in ascending order: each insert finds its place beside the one before.
   history.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewFixedPrefixTransform(1));
   // No scan passes its tombstones. Pushing them down early would rewrite the values that survive around them.
-  history.table_properties_collector_factories.clear();
+  history.table_properties_collector_factories = {TableSizes::bound_collectors()};
   // A table overlaps few others, so small merges cost no more. A defragmentation then needs room for only a few tables.
   history.max_compaction_bytes = history.target_file_size_base;
   rocksdb::ColumnFamilyOptions waypoints = plain;

@@ -126,6 +126,7 @@ class Database {
   Sizes sizes() const;
   // See StoreStats.
   uint64_t headroom_bytes() const;
+  uint64_t bound_bytes() const;
   // What the current tables and the memtables take.
   uint64_t live_bytes() const;
   // What is left of the disk once the memtables are written.

@@ -3,9 +3,11 @@
 
 #include <rocksdb/db.h>
 #include <rocksdb/listener.h>
+#include <rocksdb/table_properties.h>
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <mutex>
 #include <string>
 
@@ -21,6 +23,9 @@ class TableSizes final : public rocksdb::EventListener {
     uint64_t by_deleting_directories = 0;
   };
 
+  // Each family needs this for bound_bytes().
+  static std::shared_ptr<rocksdb::TablePropertiesCollectorFactory> bound_collectors();
+
   // Call it once for each family, when the database is open.
   void load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family);
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override;
@@ -29,6 +34,8 @@ class TableSizes final : public rocksdb::EventListener {
   Growth growth() const;
   // See kMostCountedCompression.
   uint64_t overcompressed(const std::string& family) const;
+  // See StoreStats.
+  uint64_t bound_bytes() const;
 
  private:
   struct Sizes {
@@ -36,6 +43,7 @@ class TableSizes final : public rocksdb::EventListener {
     uint64_t keys = 0;
     uint64_t values = 0;
     uint64_t overcompressed = 0;
+    uint64_t bounds = 0;
   };
   struct Table {
     std::string family;
