@@ -255,8 +255,9 @@ Status LocalMember::add_lease_keys(const CallContext& call, store::AnswerRoom* r
 void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>, Done<LeaseLeasesResponse> done) {
   CallContext& context = *call;
   // There may be a hundred thousand leases, and the rights to each are checked.
-  auto list = [this, call, done = std::move(done)](const Status& turn) mutable {
-    if (!turn.ok()) return done(turn, {});
+  auto list = [this, call](store::AnswerRoom* room, Done<LeaseLeasesResponse>& answer) {
+    constexpr size_t kBytesPerLease = 40;  // it counts twice, which covers the copies that are sorted
+    if (!room->take(kBytesPerLease * store_->lease_count()) || !room->look(0)) return false;
     LeaseLeasesResponse response;
     // etcd's rule: a client may see the leases only if it may read the keys on them.
     Status read = read_permitted(
@@ -274,12 +275,12 @@ void LocalMember::lease_leases(CallPtr call, std::unique_ptr<LeaseLeasesRequest>
           for (const int64_t id : leases_.lease_ids()) response.add_leases()->set_id(id);
           return Status();
         });
-    if (!read.ok()) return done(std::move(read), {});
-    fill(response.mutable_header());
-    done(Status(), std::move(response));
+    if (read.ok()) fill(response.mutable_header());
+    answer(read, read.ok() ? std::move(response) : LeaseLeasesResponse());
+    return true;
   };
-  read_for(context, [this, call = std::move(call), list = std::move(list)](const Status& ready) mutable {
-    ready.ok() ? long_reads_.add(std::move(call), std::move(list)) : list(ready);
+  read_for(context, [this, call = std::move(call), list, done = std::move(done)](const Status& ready) mutable {
+    ready.ok() ? make_long_answer(long_reads_, std::move(call), list, std::move(done)) : done(ready, {});
   });
 }
 
