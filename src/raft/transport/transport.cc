@@ -181,6 +181,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
     asio::post(io_, [this, id, link] {
       if (stopped_) return;
       if (link) link->close();
+      forget_unless_listed(id);  // its hello may have been accepted meanwhile
       if (payloads_.broken) payloads_.broken(id);
       set_origin(id, std::nullopt);
       context_.dialled.erase(id);
@@ -524,14 +525,22 @@ class AsioTransport final : public Transport, public Inbound::Host {
     if (stream == streams_.end() || stream->second != self) return;
     streams_.erase(stream);
     if (payloads_.broken) payloads_.broken(connection.peer());
-    std::shared_ptr<PeerLink> forgotten;
     {
       const std::lock_guard lock(mutex_);
       const auto link = links_.find(connection.peer());
       if (link == links_.end()) return;
       link->second->set_told({}, {});
       if (why != "closed") link->second->add_failed_receive();
-      if (!link->second->learned || link->second->is_listed) return;
+    }
+    forget_unless_listed(connection.peer());
+  }
+
+  void forget_unless_listed(NodeId id) {
+    std::shared_ptr<PeerLink> forgotten;
+    {
+      const std::lock_guard lock(mutex_);
+      const auto link = links_.find(id);
+      if (link == links_.end() || link->second->is_listed) return;
       forgotten = std::move(link->second);
       links_.erase(link);
     }
