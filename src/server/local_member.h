@@ -402,6 +402,8 @@ class LocalMember final : public Member, public MembershipObserver {
 
   // Whether the memory budget allows the keys that a command of `bytes` writes.
   Status check_long_keys(const kvdpb::Command& command, size_t bytes) const;
+  // Defragments when long keys fill their memory. They may have come through another member.
+  void look_after_long_keys();
   // Why a write of that cost must be refused. kRoom also for a short disk, if the other members go on without this one.
   SpaceGuard::Verdict ask_for_space(size_t cost) {
     const auto room = space_.ask(cost);
@@ -675,6 +677,8 @@ class LocalMember final : public Member, public MembershipObserver {
     int64_t since_ms = 0;
   } awaited_;
   std::atomic<bool> raising_no_space_{false};
+  // StoreStats::bound_bytes after the last defragmentation for their sake; UINT64_MAX while that runs.
+  std::atomic<uint64_t> merged_bound_bytes_{0};
   bool disk_is_short_ = false;              // as last reported; the worker's
   std::atomic<bool> others_go_on_{false};   // others_are_a_quorum(), as of the worker's last look
   std::atomic<bool> knows_others_{false};   // they have had time to connect since the start

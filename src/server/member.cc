@@ -687,6 +687,7 @@ void LocalMember::work() {
     compact_when_due();
     if (snapshot_sender_->needed_after()) snapshot_sender_->expire();
     look_after_space();
+    look_after_long_keys();
     look_after_damage();
     look_after_log_files();
     look_after_quorum();

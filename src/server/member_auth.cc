@@ -34,7 +34,7 @@ Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: passw
 // Lets `done` hold the room for a change. False: there is none, and `done` has been told.
 template <typename Request, typename Response>
 bool make_room(AuthRoom& room, const store::AuthState& state, const Request& request, Done<Response>& done) {
-  auto claim = room.claim(state, store::growth_by(state, request));
+  auto claim = room.claim(state, store::growth_by(request));
   if (!claim.ok()) {
     done(claim.status(), {});
     return false;

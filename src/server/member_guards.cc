@@ -161,7 +161,17 @@ Status LocalMember::check_long_keys(const kvdpb::Command& command, size_t bytes)
   if (longest > options_.max_key_bytes) return errors::key_too_long(options_.max_key_bytes);
   if (longest <= kUsualKeyBytes || store_->stats().bound_bytes < options_.max_bound_bytes) return {};
   return {Code::kResourceExhausted,
-          "etcdserver: too many long keys: defragment, delete some, or raise --memory-budget"};
+          "etcdserver: too many long keys: try again after a defragmentation, or raise --memory-budget"};
+}
+
+void LocalMember::look_after_long_keys() {
+  if (options_.max_bound_bytes == SIZE_MAX || disk_is_short_) return;
+  // One that has not helped is repeated only when they have doubled.
+  const uint64_t bytes = store_->stats().bound_bytes;
+  if (bytes < options_.max_bound_bytes || bytes / 2 < merged_bound_bytes_) return;
+  merged_bound_bytes_ = UINT64_MAX;
+  log_warning("the long keys at the ends of tables fill their memory: defragmenting", {{"bytes", bytes}});
+  defragmenter_.run([this](const Status&) { merged_bound_bytes_ = store_->stats().bound_bytes; });
 }
 
 SpaceGuard::Ports LocalMember::space_ports() {

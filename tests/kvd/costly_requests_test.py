@@ -379,23 +379,23 @@ class CostlyRequests(OneMember):
             self.member.call("/v3/kv/put", put(longest), timeout=60)
         self.assertLess(self.peak_mib(), BUDGET_MIB)
 
-    def test_long_keys_are_refused_while_too_many_of_them_bound_a_table(self):
+    def test_ascending_long_keys_do_not_keep_a_table_each(self):
         def put(number):
-            self.member.put(f"{number:08}".ljust(BUDGET_MIB << 10, "k"), "v" * 1_300_000, timeout=60)
+            try:
+                return self.member.put(f"{number:08}".ljust(BUDGET_MIB << 10, "k"), "v" * 1_300_000, timeout=60)
+            except Refused as refusal:
+                return self.assertIn("too many long keys", str(refusal))
 
-        with self.assertRaisesRegex(Refused, "too many long keys"):
-            for number in range(300):  # ascending, so RocksDB merges none of their tables
-                put(number)
-        self.member.put("k" * 4096, LARGE, timeout=60)
-        # Each backup keeps those keys once more.
-        backups = self.enterContext(contextlib.closing(Connection(self.member.client, window=0)))
-        for stream in 1, 3:
-            backups.request(stream, head("/etcdserverpb.Maintenance/Snapshot", **GRPC), message(b""))
-        until(lambda: self.metric('"ResourceExhausted",grpc_method="Snapshot"') == 1, what="a refusal of the second backup")
+        for number in range(40):
+            put(number)
+        with contextlib.closing(Connection(self.member.client, window=0)) as backups:  # each keeps those keys once more
+            for stream in 1, 3:
+                backups.request(stream, head("/etcdserverpb.Maintenance/Snapshot", **GRPC), message(b""))
+            until(lambda: self.metric('"ResourceExhausted",grpc_method="Snapshot"') == 1, what="a refusal of the second backup")
+        for number in range(40, 200):
+            until(lambda: put(number), seconds=120, what="room for long keys")
+        until(lambda: "defragmentation finished" in self.member.log(), seconds=120)
         self.expect_little_memory()
-        backups.close()
-        self.member.call("/v3/maintenance/defragment", {}, timeout=120)
-        put(number)
 
     def test_a_message_of_a_stream_has_few_fields(self):
         unknown = field(15, b"") * 10_000

@@ -407,6 +407,9 @@ class CostlyServices(OneMember):
 
 
 class UsersAndRoles(OneMember):
+    def flags(self, directory):
+        return ["--unsafe-no-fsync"]
+
     def call(self, path, **body):
         return self.member.call("/v3/auth/" + path, body, timeout=60)
 
@@ -436,15 +439,18 @@ class UsersAndRoles(OneMember):
         self.call("role/add", name="r")
         self.expect_a_limit(lambda number: self.permit("r", number + LARGE[:1_000_000]), 100)
 
-    def test_combinations_of_large_roles(self):
-        def add_role(name, key):
-            self.call("role/add", name=name)
-            self.permit(name, key)
-
-        add_role("shared", LARGE[:500_000])
-        for number in range(50):  # these share one copy
-            self.add_user(f"same{number}", "shared")
-        self.expect_a_limit(lambda number: add_role(number, number * 3000) or self.add_user(number, "shared", number), 200)
+    def test_revocations_that_give_each_user_its_own_combination(self):
+        roles = [f"r{number}" for number in range(7)]
+        for role in "large", *roles:
+            self.call("role/add", name=role)
+            for number in range(4):
+                self.permit(role, f"{role}/{number}" + "k" * (200_000 if role == "large" else 600))
+        for number in range(128):
+            self.add_user(str(number), "large", *roles)
+        for number, (bit, role) in itertools.product(range(128), enumerate(roles)):
+            if number >> bit & 1:
+                self.call("user/revoke", name=str(number), role=role)
+        self.expect_little_memory()
 
 
 class Hoarders(OneMember):

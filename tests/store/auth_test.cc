@@ -298,6 +298,25 @@ TEST_F(AuthTest, Later_commands_of_a_batch_meet_what_earlier_ones_did) {
   EXPECT_EQ(may_write(), permission_denied_error());
 }
 
+TEST_F(AuthTest, Ranges_that_alternate_between_roles_are_passed_in_one_step) {
+  for (const char* role : {"0", "1"}) must(add_role(role));
+  for (const char* user : {"alice", "bob"}) {
+    must(add_user(user));
+    for (const char* role : {"0", "1"}) must(grant_role(user, role));
+  }
+  for (int i = 100; i < 300; ++i)
+    must(grant(std::to_string(i % 2), Permission::READ, std::to_string(i), std::to_string(i + 1)));
+  const auto end_of = [&](const char* user) { return store_->auth()->user(user)->readable.end_after("100"); };
+  EXPECT_EQ(*end_of("alice"), "300");
+  EXPECT_EQ(end_of("alice"), end_of("bob"));
+  EXPECT_EQ(store_->auth()->user("alice")->writable.end_after("100"), nullptr);
+  must(revoke("0", "200", "201"));
+  EXPECT_EQ(*end_of("alice"), "200");
+  must(revoke_role("alice", "1"));
+  EXPECT_EQ(*end_of("alice"), "101");
+  EXPECT_EQ(*end_of("bob"), "200");
+}
+
 TEST_F(AuthTest, The_users_of_a_large_role_share_its_keys_and_see_its_changes) {
   enable_with_alice(Permission::READWRITE, "a", "b");
   must(add_role("large"));
@@ -319,7 +338,6 @@ TEST_F(AuthTest, The_users_of_a_large_role_share_its_keys_and_see_its_changes) {
   EXPECT_EQ(permit(now("bob"), put), permission_denied_error());
   must(revoke("large", "b", "c"));
   EXPECT_EQ(permit(now("alice"), delete_request("b", "")), permission_denied_error());
-  // It becomes a small role again.
   for (int i = 101; i < 200; ++i) must(revoke("large", "k" + std::to_string(i)));
   EXPECT_TRUE(store_->auth()->permit_read(now("bob"), "k100", "").ok());
   EXPECT_EQ(store_->auth()->permit_read(now("bob"), "k101", ""), permission_denied_error());

@@ -133,25 +133,14 @@ TEST(PermittedKeys, The_union_of_sets_covers_what_the_model_says) {
         model.add(n);
       }
     };
-    const auto shared = std::make_shared<KeySet>();
-    add_some(*shared, round % 5);
-    PermittedKeys permitted(shared);
-    add_some(permitted, round % 6);
+    PermittedKeys permitted;
+    for (const int count : {round % 5, round % 3, round % 4}) {
+      const auto set = std::make_shared<KeySet>();
+      add_some(*set, count);
+      permitted.add(set);
+    }
     for (const Named& n : ranges)
       ASSERT_EQ(permitted.covers(n.key, n.range_end), model.covers(n)) << "seed " << seed << ", asked " << show(n);
-  }
-}
-
-TEST(PermittedKeys, Ranges_that_alternate_are_passed_in_one_step) {
-  const auto shared = std::make_shared<KeySet>();
-  for (int i = 101; i < 200; i += 2) shared->add(std::to_string(i), std::to_string(i + 1));
-  for (const bool backwards : {false, true}) {
-    PermittedKeys permitted(shared);
-    for (int i = 0; i < 100; i += 2) {
-      const int begin = backwards ? 198 - i : 100 + i;
-      permitted.add(std::to_string(begin), std::to_string(begin + 1));
-    }
-    EXPECT_EQ(*permitted.end_after("100"), "200");
   }
 }
 

@@ -1,6 +1,7 @@
 #include "store/auth/auth_changes.h"
 
 #include <algorithm>
+#include <functional>
 #include <tuple>
 #include <utility>
 
@@ -22,67 +23,87 @@ bool has_role(const AuthUser& user, std::string_view role) {
 
 auto place(const authpb::Permission& p) { return std::tie(p.key(), p.range_end()); }
 
-template <typename Keys>
-void add_permitted_keys(const AuthRole& role, Keys* readable, Keys* writable) {
+void add_permitted_keys(const AuthRole& role, RoleKeys* keys) {
   for (const authpb::Permission& p : role.permissions) {
     if (p.key().empty()) continue;  // only etcd 3.4 accepts it, and there it allows nothing
     if (p.permtype() == authpb::Permission::READ || p.permtype() == authpb::Permission::READWRITE)
-      readable->add(p.key(), p.range_end());
+      keys->readable.add(p.key(), p.range_end());
     if (p.permtype() == authpb::Permission::WRITE || p.permtype() == authpb::Permission::READWRITE)
-      writable->add(p.key(), p.range_end());
+      keys->writable.add(p.key(), p.range_end());
   }
 }
 
-bool is_large(const AuthRole& role) {
-  constexpr size_t kMaxCopiedBytes = 2 << 10, kRangeBytes = 128;
-  size_t bytes = 0;
-  return std::ranges::any_of(role.permissions, [&bytes](const authpb::Permission& p) {
-    bytes += kRangeBytes + p.key().size() + p.range_end().size();
-    return bytes > kMaxCopiedBytes;
-  });
+std::shared_ptr<const AuthRole> with_keys(AuthRole role) {
+  RoleKeys keys;
+  add_permitted_keys(role, &keys);
+  role.keys = std::make_shared<const RoleKeys>(std::move(keys));
+  return std::make_shared<const AuthRole>(std::move(role));
+}
+
+// A check looks into all sets once for each range that it passes. Of two such ranges in a row, at most one is the
+// largest role's.
+bool are_slow_apart(const MergedRoles::List& roles) {
+  constexpr size_t kMostLookups = 256;
+  size_t ranges = 0, of_largest = 0;
+  for (const auto& role : roles) {
+    ranges += role->permissions.size();
+    of_largest = std::max(of_largest, role->permissions.size());
+  }
+  return roles.size() * (2 * (ranges - of_largest) + 1) > kMostLookups;
 }
 
 // Derives the rights of users from their roles, and lets them share what they can.
 class RightsMaker {
  public:
-  // Both must outlive it. The rights of `users` are shared too.
-  explicit RightsMaker(const AuthState::Roles& roles, const AuthState::Users* users = nullptr)
-      : roles_(roles), users_(users) {}
+  using KeepsRights = std::function<bool(const std::string& name, const AuthUser& user)>;
+
+  // `state` must outlive it. `keeps_rights` names the users of it that get no new ones.
+  RightsMaker(const AuthState& state, KeepsRights keeps_rights)
+      : state_(state), keeps_rights_(std::move(keeps_rights)) {}
 
   void derive(AuthUser* user) {
-    LargeRoles::List large, small;
-    for (const std::string& name : user->roles) {
-      if (const auto role = roles_.find(name); role != roles_.end())
-        (is_large(*role->second) ? large : small).push_back(role->second);
-    }
+    MergedRoles::List roles;
+    for (const std::string& name : user->roles)
+      if (const auto role = state_.roles().find(name); role != state_.roles().end()) roles.push_back(role->second);
     user->root = has_role(*user, kRoot);
-    auto& shared = user->large_roles;
-    if (!shared || shared->roles != large) shared = large.empty() ? nullptr : find_or_make(large);
-    user->readable = shared ? PermittedKeys({shared, &shared->readable}) : PermittedKeys();
-    user->writable = shared ? PermittedKeys({shared, &shared->writable}) : PermittedKeys();
-    user->own_rights_bytes = 0;
-    for (const auto& role : small) {
-      add_permitted_keys(*role, &user->readable, &user->writable);
-      user->own_rights_bytes += size_of_rights(*role);
-    }
+    user->readable = user->writable = {};
+    const auto permit = [user](const std::shared_ptr<const RoleKeys>& keys) {
+      user->readable.add({keys, &keys->readable});
+      user->writable.add({keys, &keys->writable});
+    };
+    const auto& merged = user->merged_roles = are_slow_apart(roles) ? find_or_merge(roles) : nullptr;
+    if (merged) return permit({merged, &merged->keys});
+    for (const auto& role : roles) permit(role->keys);
   }
 
  private:
-  std::shared_ptr<const LargeRoles> find_or_make(const LargeRoles::List& roles) {
-    auto& known = made_[roles];
-    if (known) return known;
-    if (users_ != nullptr) {
-      for (const auto& [name, other] : *users_)
-        if (other->large_roles && other->large_roles->roles == roles) return known = other->large_roles;
+  // Null if there is no room. Each revocation can make a new combination, and must not be refused.
+  std::shared_ptr<const MergedRoles> find_or_merge(const MergedRoles::List& roles) {
+    constexpr size_t kMostMergedBytes = 4 << 20;
+    if (merged_.empty()) find_merged();
+    if (const auto known = merged_.find(roles); known != merged_.end()) return known->second;
+    MergedRoles made{.roles = roles};
+    for (const auto& role : roles) {
+      made.bytes += sizeof role + size_of_keys(*role);
+      if (merged_bytes_ + made.bytes > kMostMergedBytes) return merged_[roles] = nullptr;
     }
-    LargeRoles made{.roles = roles};
-    for (const auto& role : roles) add_permitted_keys(*role, &made.readable, &made.writable);
-    return known = std::make_shared<const LargeRoles>(std::move(made));
+    for (const auto& role : roles) add_permitted_keys(*role, &made.keys);
+    merged_bytes_ += made.bytes;
+    return merged_[roles] = std::make_shared<const MergedRoles>(std::move(made));
   }
 
-  const AuthState::Roles& roles_;
-  const AuthState::Users* const users_;
-  std::map<LargeRoles::List, std::shared_ptr<const LargeRoles>> made_;
+  void find_merged() {
+    for (const auto& [name, user] : state_.users()) {
+      const auto& merged = user->merged_roles;
+      if (merged && keeps_rights_(name, *user) && merged_.try_emplace(merged->roles, merged).second)
+        merged_bytes_ += merged->bytes;
+    }
+  }
+
+  const AuthState& state_;
+  const KeepsRights keeps_rights_;
+  std::map<MergedRoles::List, std::shared_ptr<const MergedRoles>> merged_;
+  size_t merged_bytes_ = 0;
 };
 
 // etcd's rules: the key is not empty, and a range can hold a key.
@@ -189,12 +210,12 @@ Result<std::shared_ptr<const AuthState>> AuthTable::read(const Records& records)
     } else if (name.starts_with(kRolePrefix)) {
       AuthRole role;
       if (!decode_auth_role(value, &role)) return damaged(name);
-      state->roles_[name.substr(kRolePrefix.size())] = std::make_shared<const AuthRole>(std::move(role));
+      state->roles_[name.substr(kRolePrefix.size())] = with_keys(std::move(role));
     } else {
       return damaged(name);
     }
   }
-  RightsMaker rights(state->roles_);
+  RightsMaker rights(*state, [](const std::string&, const AuthUser&) { return false; });
   for (auto& [name, user] : users) {
     rights.derive(&user);
     state->users_[name] = std::make_shared<const AuthUser>(std::move(user));
@@ -231,20 +252,20 @@ void AuthChanges::count() {
 
 void AuthChanges::put_user(const std::string& name, AuthUser user) {
   AuthState& s = change();
-  RightsMaker(s.roles_, &s.users_).derive(&user);
+  RightsMaker(s, [&name](const std::string& other, const AuthUser&) { return other != name; }).derive(&user);
   records_[auth_user_record(name)] = encode_auth_user(user);
   s.users_[name] = std::make_shared<const AuthUser>(std::move(user));
 }
 
 void AuthChanges::put_role(const std::string& name, AuthRole role) {
   records_[auth_role_record(name)] = encode_auth_role(role);
-  change().roles_[name] = std::make_shared<const AuthRole>(std::move(role));
+  change().roles_[name] = with_keys(std::move(role));
   renew_rights_of_holders(name);
 }
 
 void AuthChanges::renew_rights_of_holders(const std::string& role) {
   AuthState& s = change();
-  RightsMaker rights(s.roles_);
+  RightsMaker rights(s, [&role](const std::string&, const AuthUser& user) { return !has_role(user, role); });
   for (auto& [name, user] : s.users_) {
     if (!has_role(*user, role)) continue;
     AuthUser renewed = *user;

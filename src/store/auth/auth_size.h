@@ -1,4 +1,4 @@
-// Estimates the memory of users and roles, and the most that a change adds to it. All in bytes.
+// Estimates the memory of users and roles, and the most that a change adds to it. All in bytes. No revocation adds any.
 #pragma once
 
 #include <cstddef>
@@ -8,15 +8,15 @@
 
 namespace kv::store {
 
-size_t size_of(const AuthRole& role);
-// The readable and the writable keys that are derived from a role.
-inline size_t size_of_rights(const AuthRole& role) { return 2 * size_of(role); }
-// It looks at all users and permissions. AuthState::bytes() keeps the result.
+// Of the RoleKeys that are derived from a role.
+size_t size_of_keys(const AuthRole& role);
+// Without MergedRoles, which have a limit of their own. It looks at all users and permissions, so AuthState::bytes()
+// keeps the result.
 size_t size_of(const AuthState& state);
 
-size_t growth_by(const AuthState& state, const etcdserverpb::AuthUserAddRequest& request);
-size_t growth_by(const AuthState& state, const etcdserverpb::AuthUserGrantRoleRequest& request);
-size_t growth_by(const AuthState& state, const etcdserverpb::AuthRoleAddRequest& request);
-size_t growth_by(const AuthState& state, const etcdserverpb::AuthRoleGrantPermissionRequest& request);
+size_t growth_by(const etcdserverpb::AuthUserAddRequest& request);
+size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request);
+size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request);
+size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request);
 
 }  // namespace kv::store

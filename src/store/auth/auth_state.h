@@ -25,16 +25,22 @@ namespace kv::store {
 // The user that must exist before authentication is turned on, and the role that may do everything.
 inline constexpr std::string_view kRoot = "root";
 
-struct AuthRole {
-  std::vector<authpb::Permission> permissions;  // sorted by key and range_end, each pair once
+struct RoleKeys {
+  KeySet readable, writable;
 };
 
-// What some large roles permit together.
-struct LargeRoles {
+struct AuthRole {
+  std::vector<authpb::Permission> permissions;  // sorted by key and range_end, each pair once
+  std::shared_ptr<const RoleKeys> keys;         // derived from those
+};
+
+// What some roles permit together. It only makes checks faster, where the roles' own sets would take many lookups.
+struct MergedRoles {
   using List = std::vector<std::shared_ptr<const AuthRole>>;
 
   List roles;
-  KeySet readable, writable;
+  RoleKeys keys;
+  size_t bytes = 0;  // of `keys`
 };
 
 struct AuthUser {
@@ -45,9 +51,8 @@ struct AuthUser {
 
   // Derived from the roles.
   bool root = false;
-  std::shared_ptr<const LargeRoles> large_roles;  // null: it has none
+  std::shared_ptr<const MergedRoles> merged_roles;  // may be null
   PermittedKeys readable, writable;
-  size_t own_rights_bytes = 0;  // the part of those two that it does not share
 };
 
 class AuthState {

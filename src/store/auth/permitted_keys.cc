@@ -4,18 +4,15 @@
 
 namespace kv::store {
 
-void PermittedKeys::add(std::string_view key, std::string_view range_end) {
-  own_.add(key, range_end);
-  const KeySet::End* const end = own_.end_after(key);
-  if (!shared_ || end == nullptr || !*end) return;
-  // The range takes in the shared one that continues it.
-  if (const KeySet::End* const further = shared_->end_after(**end))
-    own_.add(key, *further ? std::string_view(**further) : std::string_view("\0", 1));
-}
-
 const KeySet::End* PermittedKeys::end_after(std::string_view key) const {
-  const KeySet::End* const own = own_.end_after(key);
-  return own != nullptr || !shared_ ? own : shared_->end_after(key);
+  const KeySet::End* furthest = nullptr;
+  for (const auto& set : sets_) {
+    const KeySet::End* const end = set->end_after(key);
+    if (end == nullptr) continue;
+    if (!*end) return end;
+    if (furthest == nullptr || **furthest < **end) furthest = end;
+  }
+  return furthest;
 }
 
 bool PermittedKeys::covers(std::string_view key, std::string_view range_end) const {
