@@ -24,7 +24,7 @@ DividedMemory divide_memory(const MemoryChoice& choice, size_t machine_bytes, se
   if (choice.budget != 0 || machine_bytes < 4 * kDefaultMemoryBudget) {
     const MemoryPlan whole = choice.budget != 0 ? plan : MemoryPlan(std::max(machine_bytes, kLeastMemoryBudget));
     member.max_key_bytes = whole.key;
-    member.max_bound_bytes = MemoryPlan::kLongestBounds * whole.key;
+    member.max_bound_bytes = whole.bounds;
     member.max_auth_bytes = whole.auth;
   }
   member.spare_read_threads = std::min(member.spare_read_threads, budget / kBudgetPerSpareThread);

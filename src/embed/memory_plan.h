@@ -24,11 +24,15 @@ constexpr size_t memory_limit(size_t budget, size_t machine_bytes) {
 struct MemoryPlan {
   static constexpr size_t kProgram = 40 << 20;  // code, stacks, and what the allocator keeps
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
-  static constexpr size_t kLongestBounds = 64;  // so many first and last keys of tables may be of the longest size
 
   // `budget` is at least kLeastMemoryBudget.
   explicit constexpr MemoryPlan(size_t budget)
-      : clients(budget / 2), under_way(budget / 32), audit(budget / 32), key(budget / 1024), auth(budget / 16) {
+      : clients(budget / 2),
+        under_way(budget / 32),
+        audit(budget / 32),
+        key(budget / 1024),
+        bounds(budget / 16),
+        auth(budget / 16) {
     const size_t storage = budget - clients - kProgram;
     const size_t part = storage / 27;
     // Larger memtables would only make a restart slower. Smaller ones would cut the log into too many files.
@@ -45,6 +49,7 @@ struct MemoryPlan {
   size_t under_way;  // of the clients' writes, between the members
   size_t audit;      // lines that wait for a slow output
   size_t key;        // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
+  size_t bounds;     // the first and the last keys of all tables
   size_t auth;       // all users and roles; near the budget, clients get that much less
   size_t write_buffer = 0;
   size_t log_memtable = 0;

@@ -31,7 +31,8 @@ Status password_too_short(size_t bytes) {
 }
 Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: password has a zero byte"}; }
 
-// Lets `done` hold the room for a change. False: there is none, and `done` has been told.
+// Reserves memory for the change until `done` is called. Without room, it calls `done` with the error and returns
+// false.
 template <typename Request, typename Response>
 bool make_room(AuthRoom& room, const store::AuthState& state, const Request& request, Done<Response>& done) {
   auto claim = room.claim(state, store::growth_by(request));

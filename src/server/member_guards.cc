@@ -166,7 +166,7 @@ Status LocalMember::check_long_keys(const kvdpb::Command& command, size_t bytes)
 
 void LocalMember::look_after_long_keys() {
   if (options_.max_bound_bytes == SIZE_MAX || disk_is_short_) return;
-  // One that has not helped is repeated only when they have doubled.
+  // A defragmentation may free little. So the next one waits until these keys take twice as much.
   const uint64_t bytes = store_->stats().bound_bytes;
   if (bytes < options_.max_bound_bytes || bytes / 2 < merged_bound_bytes_) return;
   merged_bound_bytes_ = UINT64_MAX;
