@@ -35,7 +35,7 @@ Status password_with_zero() { return {Code::kInvalidArgument, "etcdserver: passw
 // false.
 template <typename Request, typename Response>
 bool make_room(AuthRoom& room, const store::AuthState& state, const Request& request, Done<Response>& done) {
-  auto claim = room.claim(state, store::growth_by(request));
+  auto claim = room.claim(state, store::growth_by(request, state));
   if (!claim.ok()) {
     done(claim.status(), {});
     return false;

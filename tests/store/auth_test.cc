@@ -1,4 +1,5 @@
 // Users, roles and permissions as state: what commands do, what they answer, what survives, and what a request needs.
+#include <ctime>
 #include <functional>
 #include <optional>
 #include <set>
@@ -186,6 +187,45 @@ TEST_F(AuthTest, A_permission_that_is_granted_again_changes_its_kind) {
   EXPECT_EQ(permissions[0].key(), "a");
   EXPECT_EQ(permissions[1].range_end(), "");
   EXPECT_EQ(permissions[2].permtype(), Permission::READWRITE);
+}
+
+TEST(AuthChanges, A_grant_changes_both_permissions_that_etcd_has_for_one_range) {
+  authpb::Role role;
+  role.set_name("r");
+  for (const auto type : {Permission::READ, Permission::READWRITE})
+    *role.add_keypermission() = grant("r", type, "a", "b").perm();
+  AuthTable table;
+  table.publish(*AuthTable::read({auth_record_of(role)}));
+  AuthChanges changes(table);
+  ASSERT_TRUE(changes.apply(grant("r", Permission::READ, "a", "b")).ok());
+  EXPECT_NE(changes.now().role("r")->keys->readable.end_after("a"), nullptr);
+  EXPECT_EQ(changes.now().role("r")->keys->writable.end_after("a"), nullptr);
+}
+
+TEST(AuthChanges, Deleting_a_role_of_many_users_takes_about_as_long_as_reading_them) {
+  AuthTable::Records records;
+  authpb::User user;
+  for (int i = 10; i < 25; ++i) {  // so many that their keys are merged
+    authpb::Role role;
+    role.set_name(std::to_string(i));
+    *role.add_keypermission() = grant("", Permission::READ, role.name()).perm();
+    records.push_back(auth_record_of(role));
+    user.add_roles(role.name());
+  }
+  for (int i = 0; i < 10'000; ++i) {
+    user.set_name(std::to_string(i));
+    records.push_back(auth_record_of(user));
+  }
+  AuthTable table;
+  const std::clock_t begun = std::clock();
+  table.publish(*AuthTable::read(records));
+  const std::clock_t read = std::clock();
+  AuthChanges changes(table);
+  ASSERT_TRUE(changes.apply(delete_role("10")).ok());
+  EXPECT_LT(std::clock() - read, 15 * (read - begun));
+  EXPECT_EQ(changes.now().user("77")->readable.end_after("10"), nullptr);
+  EXPECT_NE(changes.now().user("77")->readable.end_after("11"), nullptr);
+  EXPECT_EQ(changes.records().size(), 10'002u);
 }
 
 TEST_F(AuthTest, All_of_it_is_there_after_a_restart) {

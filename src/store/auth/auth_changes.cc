@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <functional>
-#include <tuple>
 #include <utility>
 
 #include "store/auth/auth_errors.h"
@@ -20,8 +19,6 @@ constexpr std::string_view kRolePrefix = "auth/role/";
 bool has_role(const AuthUser& user, std::string_view role) {
   return std::binary_search(user.roles.begin(), user.roles.end(), role);
 }
-
-auto place(const authpb::Permission& p) { return std::tie(p.key(), p.range_end()); }
 
 void add_permitted_keys(const AuthRole& role, RoleKeys* keys) {
   for (const authpb::Permission& p : role.permissions) {
@@ -172,7 +169,7 @@ bool decode_auth_role(std::string_view bytes, AuthRole* role) {
   if (!message.ParseFromArray(bytes.data() + 1, static_cast<int>(bytes.size() - 1))) return false;
   role->permissions.assign(message.keypermission().begin(), message.keypermission().end());
   return std::is_sorted(role->permissions.begin(), role->permissions.end(),
-                        [](const auto& a, const auto& b) { return place(a) < place(b); });
+                        [](const auto& a, const auto& b) { return place_of(a) < place_of(b); });
 }
 
 std::pair<std::string, std::string> auth_state_record(bool enabled, uint64_t revision) {
@@ -192,7 +189,7 @@ std::pair<std::string, std::string> auth_record_of(const authpb::Role& role) {
   AuthRole ours;
   ours.permissions.assign(role.keypermission().begin(), role.keypermission().end());
   std::sort(ours.permissions.begin(), ours.permissions.end(),
-            [](const auto& a, const auto& b) { return place(a) < place(b); });
+            [](const auto& a, const auto& b) { return place_of(a) < place_of(b); });
   return {auth_role_record(role.name()), encode_auth_role(ours)};
 }
 
@@ -253,8 +250,12 @@ void AuthChanges::count() {
 void AuthChanges::put_user(const std::string& name, AuthUser user) {
   AuthState& s = change();
   RightsMaker(s, [&name](const std::string& other, const AuthUser&) { return other != name; }).derive(&user);
+  put_user_with_same_roles(name, std::move(user));
+}
+
+void AuthChanges::put_user_with_same_roles(const std::string& name, AuthUser user) {
   records_[auth_user_record(name)] = encode_auth_user(user);
-  s.users_[name] = std::make_shared<const AuthUser>(std::move(user));
+  change().users_[name] = std::make_shared<const AuthUser>(std::move(user));
 }
 
 void AuthChanges::put_role(const std::string& name, AuthRole role) {
@@ -269,6 +270,10 @@ void AuthChanges::renew_rights_of_holders(const std::string& role) {
   for (auto& [name, user] : s.users_) {
     if (!has_role(*user, role)) continue;
     AuthUser renewed = *user;
+    if (s.role(role) == nullptr) {  // otherwise the user would get a later role of that name
+      std::erase(renewed.roles, role);
+      records_[auth_user_record(name)] = encode_auth_user(renewed);
+    }
     rights.derive(&renewed);
     user = std::make_shared<const AuthUser>(std::move(renewed));
   }
@@ -283,7 +288,7 @@ void AuthChanges::end_earlier_proofs() {
     if (before->proved_since == 0) continue;
     AuthUser user = *before;
     user.proved_since = 0;
-    put_user(name, std::move(user));
+    put_user_with_same_roles(name, std::move(user));
   }
 }
 
@@ -342,7 +347,7 @@ Status AuthChanges::apply(const etcdserverpb::AuthUserChangePasswordRequest& req
   if (!user.no_password) user.password_hash = request.hashedpassword();
   count();
   user.proved_since = now().revision();
-  put_user(request.name(), std::move(user));
+  put_user_with_same_roles(request.name(), std::move(user));
   return {};
 }
 
@@ -384,14 +389,7 @@ Status AuthChanges::apply(const etcdserverpb::AuthRoleDeleteRequest& request) {
   count();
   change().roles_.erase(request.role());
   records_[auth_role_record(request.role())] = std::nullopt;
-  // Otherwise these users would get a later role of that name.
-  const AuthState::Users users = now().users();
-  for (const auto& [name, holder] : users) {
-    if (!has_role(*holder, request.role())) continue;
-    AuthUser user = *holder;
-    std::erase(user.roles, request.role());
-    put_user(name, std::move(user));
-  }
+  renew_rights_of_holders(request.role());
   return {};
 }
 
@@ -402,13 +400,10 @@ Status AuthChanges::apply(const etcdserverpb::AuthRoleGrantPermissionRequest& re
   const AuthRole* before = now().role(request.name());
   if (before == nullptr) return role_not_found_error();
   AuthRole role = *before;
-  const auto at = std::lower_bound(role.permissions.begin(), role.permissions.end(), wanted,
-                                   [](const auto& a, const auto& b) { return place(a) < place(b); });
-  if (at != role.permissions.end() && place(*at) == place(wanted)) {
-    at->set_permtype(wanted.permtype());
-  } else {
-    role.permissions.insert(at, wanted);
-  }
+  // etcd's data can have the same range twice.
+  const auto same = std::ranges::equal_range(role.permissions, place_of(wanted), {}, place_of);
+  for (authpb::Permission& permission : same) permission.set_permtype(wanted.permtype());
+  if (same.empty()) role.permissions.insert(same.begin(), wanted);
   count();
   put_role(request.name(), std::move(role));
   return {};

@@ -85,7 +85,9 @@ class AuthChanges {
   AuthState& change();
   void count();
   void put_user(const std::string& name, AuthUser user);
+  void put_user_with_same_roles(const std::string& name, AuthUser user);
   void put_role(const std::string& name, AuthRole role);
+  // After the role was changed or deleted. It looks at all users once.
   void renew_rights_of_holders(const std::string& role);
 
   AuthTable& table_;

@@ -1,5 +1,6 @@
 #include "store/auth/auth_size.h"
 
+#include <algorithm>
 #include <string>
 
 namespace kv::store {
@@ -41,12 +42,24 @@ size_t size_of(const AuthState& state) {
   return bytes;
 }
 
-size_t growth_by(const etcdserverpb::AuthUserAddRequest& request) { return size_of_entry(request.name()); }
-size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request) { return size_of_grant(request.role()); }
-size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request) { return size_of_entry(request.name()); }
+size_t growth_by(const etcdserverpb::AuthUserAddRequest& request, const AuthState& state) {
+  return state.user(request.name()) != nullptr ? 0 : size_of_entry(request.name());
+}
 
-size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request) {
-  return size_in_role(request.perm()) + size_in_keys(request.perm());
+size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request, const AuthState& state) {
+  const AuthUser* const user = state.user(request.user());
+  return user != nullptr && std::ranges::binary_search(user->roles, request.role()) ? 0 : size_of_grant(request.role());
+}
+
+size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request, const AuthState& state) {
+  return state.role(request.name()) != nullptr ? 0 : size_of_entry(request.name());
+}
+
+size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request, const AuthState& state) {
+  const authpb::Permission& wanted = request.perm();
+  const AuthRole* const role = state.role(request.name());
+  if (role != nullptr && std::ranges::binary_search(role->permissions, place_of(wanted), {}, place_of)) return 0;
+  return size_in_role(wanted) + size_in_keys(wanted);
 }
 
 }  // namespace kv::store

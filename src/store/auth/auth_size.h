@@ -14,9 +14,10 @@ size_t size_of_keys(const AuthRole& role);
 // keeps the result.
 size_t size_of(const AuthState& state);
 
-size_t growth_by(const etcdserverpb::AuthUserAddRequest& request);
-size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request);
-size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request);
-size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request);
+// 0 if `state` has that user, role or permission already.
+size_t growth_by(const etcdserverpb::AuthUserAddRequest& request, const AuthState& state);
+size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request, const AuthState& state);
+size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request, const AuthState& state);
+size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request, const AuthState& state);
 
 }  // namespace kv::store

@@ -13,6 +13,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <vector>
 
 #include "authpb/auth.pb.h"
@@ -29,8 +30,11 @@ struct RoleKeys {
   KeySet readable, writable;
 };
 
+// What the permissions of a role are sorted by.
+inline auto place_of(const authpb::Permission& p) { return std::tie(p.key(), p.range_end()); }
+
 struct AuthRole {
-  std::vector<authpb::Permission> permissions;  // sorted by key and range_end, each pair once
+  std::vector<authpb::Permission> permissions;  // sorted; only etcd's data has two in one place
   std::shared_ptr<const RoleKeys> keys;         // derived from those
 };
 
