@@ -17,7 +17,10 @@ inline uint64_t checksum(std::string_view bytes, uint64_t seed = 0) {
 // The same for bytes that arrive in parts.
 class Checksum {
  public:
-  Checksum() { XXH3_64bits_reset(&state_); }
+  explicit Checksum(uint64_t seed = 0) {
+    XXH3_INITSTATE(&state_);
+    XXH3_64bits_reset_withSeed(&state_, seed);
+  }
   void add(std::string_view bytes) { XXH3_64bits_update(&state_, bytes.data(), bytes.size()); }
   uint64_t value() const { return XXH3_64bits_digest(&state_); }
 

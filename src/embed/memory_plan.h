@@ -24,11 +24,15 @@ constexpr size_t memory_limit(size_t budget, size_t machine_bytes) {
 struct MemoryPlan {
   static constexpr size_t kProgram = 40 << 20;  // code, stacks, and what the allocator keeps
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
+  // The program and its storage while values of the largest size are written, merged, hashed and backed up at once.
+  static constexpr size_t kBusyMember = 96 << 20;
 
   // `budget` is at least kLeastMemoryBudget.
   explicit constexpr MemoryPlan(size_t budget)
       : clients(budget / 2),
+        leases(std::min(clients / 2, (budget - kBusyMember) / 2)),
         under_way(budget / 32),
+        sent_ahead((budget - kLeastMemoryBudget / 2) / 8),
         audit(budget / 32),
         key(budget / 1024),
         bounds(budget / 16),
@@ -46,11 +50,13 @@ struct MemoryPlan {
   }
 
   size_t clients;
-  size_t under_way;  // of the clients' writes, between the members
-  size_t audit;      // lines that wait for a slow output
-  size_t key;        // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
-  size_t bounds;     // the first and the last keys of all tables
-  size_t auth;       // all users and roles; near the budget, clients get that much less
+  size_t leases;      // a part of `clients`, which can't be taken back
+  size_t under_way;   // of the clients' writes, between the members
+  size_t sent_ahead;  // to each follower, which holds it three times while it writes its log
+  size_t audit;       // lines that wait for a slow output
+  size_t key;         // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
+  size_t bounds;      // the first and the last keys of all tables
+  size_t auth;        // all users and roles; near the budget, clients get that much less
   size_t write_buffer = 0;
   size_t log_memtable = 0;
   size_t log_cache = 0;

@@ -40,6 +40,7 @@
 #include "server/guards/corruption_check.h"
 #include "server/guards/damage_check.h"
 #include "server/guards/defragmenter.h"
+#include "server/guards/long_keys.h"
 #include "server/guards/quota_garbage.h"
 #include "server/guards/space_guard.h"
 #include "server/leases/lease_shares.h"
@@ -162,7 +163,7 @@ class LocalMember final : public Member, public MembershipObserver {
   uint64_t applied_index() const override { return store_->applied_index(); }
   void spare_memory(bool on) override {
     spares_memory_ = on;
-    long_reads_.spare_memory(on);
+    read_threads_.spare_memory(on);
   }
   size_t lent_bytes() const override { return store_->lease_count() * kLeaseMemoryBytes + backups_.memory_bytes(); }
   bool replays_log() const override { return catch_up_.replays_at(store_->applied_index()); }
@@ -677,8 +678,7 @@ class LocalMember final : public Member, public MembershipObserver {
     int64_t since_ms = 0;
   } awaited_;
   std::atomic<bool> raising_no_space_{false};
-  // StoreStats::bound_bytes after the last defragmentation for their sake; UINT64_MAX while that runs.
-  std::atomic<uint64_t> merged_bound_bytes_{0};
+  LongKeys long_keys_{options_.max_bound_bytes};
   bool disk_is_short_ = false;              // as last reported; the worker's
   std::atomic<bool> others_go_on_{false};   // others_are_a_quorum(), as of the worker's last look
   std::atomic<bool> knows_others_{false};   // they have had time to connect since the start

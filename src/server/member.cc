@@ -144,6 +144,7 @@ Status LocalMember::open() {
   store::StoreOptions store_options;
   store_options.path = options_.data_dir + "/state";
   store_options.write_buffer_bytes = options_.write_buffer_bytes;
+  store_options.saves_memory = options_.store_saves_memory;
   store_options.block_cache_bytes = options_.block_cache_bytes;
   // Several copies of a piece are in memory, and would take a process with a small budget to its limit.
   store_options.piece_bytes = std::clamp<size_t>(options_.write_buffer_bytes / 8, 256 << 10, store_options.piece_bytes);
@@ -412,7 +413,9 @@ void LocalMember::make_engine(const raft::Configuration& configuration, bool tak
   engine.max_bytes_under_way = options_.max_bytes_under_way;
   // It must fit into the transport's queue. After a dropped message, all of it would be sent again.
   engine.core.max_inflight_bytes =
-      std::min(4 * options_.max_bytes_under_way, raft::Transport::Options().max_queued_bytes / 4 * 3);
+      std::min(options_.max_bytes_sent_ahead, raft::Transport::Options().max_queued_bytes / 4 * 3);
+  // A member that lags reads this much from its log at once.
+  engine.core.max_committed_bytes = std::min(engine.core.max_committed_bytes, options_.max_bytes_under_way);
   // Writes that time out leave the window, but stay in the log.
   engine.core.max_uncommitted_bytes = 8 * options_.max_bytes_under_way;
   engine.core.max_cached_bytes = options_.log_cache_bytes;

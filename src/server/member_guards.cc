@@ -166,12 +166,10 @@ Status LocalMember::check_long_keys(const kvdpb::Command& command, size_t bytes)
 
 void LocalMember::look_after_long_keys() {
   if (options_.max_bound_bytes == SIZE_MAX || disk_is_short_) return;
-  // A defragmentation may free little. So the next one waits until these keys take twice as much.
   const uint64_t bytes = store_->stats().bound_bytes;
-  if (bytes < options_.max_bound_bytes || bytes / 2 < merged_bound_bytes_) return;
-  merged_bound_bytes_ = UINT64_MAX;
+  if (!long_keys_.begins(bytes, now_ms())) return;
   log_warning("the long keys at the ends of tables fill their memory: defragmenting", {{"bytes", bytes}});
-  defragmenter_.run([this](const Status&) { merged_bound_bytes_ = store_->stats().bound_bytes; });
+  defragmenter_.run([this](const Status&) { long_keys_.ended(store_->stats().bound_bytes, now_ms()); });
 }
 
 SpaceGuard::Ports LocalMember::space_ports() {

@@ -36,7 +36,9 @@ bool may_take_many_steps(const TxnRequest& request) {
 
 // A single value is usually answered at once, however large. While memory is short, a large one waits like a long
 // answer: thousands of clients may be asking for it without reading.
-bool large_values_wait(const CallContext& call) { return call.memory != nullptr && call.memory->is_short(); }
+bool large_values_wait(const CallContext& call) {
+  return call.memory != nullptr && (call.memory->is_short() || MemoryBrake::global().is_past_mark());
+}
 
 bool is_single(const RangeRequest& request) { return request.range_end().empty(); }
 bool is_single(const TxnRequest&) { return false; }

@@ -369,6 +369,7 @@ class RocksStore final : public Store, public Batch::Listener {
     if (listener_ != nullptr) listener_->rights_changed();
   }
   Status write(rocksdb::WriteBatch* batch, const BatchChanges& changes) override {
+    applying_->database->wait_for_memory(batch->GetDataSize());
     HeadGuard& guard = applying_->guard;
     const std::lock_guard lock(guard.mutex());
     if (guard.watching()) {

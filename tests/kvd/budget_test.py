@@ -439,7 +439,7 @@ class Mixed(Crowd):
             until(lambda: self.metric("\nkvd_leases") == granted, what="the leases")
 
     def test_all_of_them_beside_long_answers_and_puts(self):
-        self.grant_leases(94_000)
+        self.grant_leases(52_000)
         for number in range(10):
             self.member.put(f"/{number}", LARGE, timeout=60)
         for number in range(4):

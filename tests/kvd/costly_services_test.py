@@ -152,7 +152,7 @@ class CostlyServices(OneMember):
             with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", [b"\x08\xff\x7f"] * 2000)):
                 sent += 2001
                 until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
-        self.assertGreater(self.metric("\nkvd_leases"), 100_000)
+        self.assertGreater(self.metric("\nkvd_leases"), 50_000)
 
         def v2_takes_a_ttl():
             try:
@@ -165,21 +165,25 @@ class CostlyServices(OneMember):
         self.assertTrue(v2_takes_a_ttl(), "/v2 has a quarter more")
         while v2_takes_a_ttl():
             leases = self.metric("\nkvd_leases")
-            self.assertLess(leases, 140_000)
+            self.assertLess(leases, 70_000)
             with contextlib.closing(Connection(self.member.client, window=1 << 30)) as connection:
                 connection.socket.settimeout(120)
                 for number in range(500):
                     connection.request(2 * number + 1, head("/v2/keys/q?ttl=3600"))
-                until(lambda: self.metric("\nkvd_leases") >= min(leases + 500, 131_070), what="the keys")
+                until(lambda: self.metric("\nkvd_leases") >= min(leases + 500, 65_535), what="the keys")
         self.expect_little_memory()
 
     def test_a_new_leader_takes_over_many_leases_beside_raft(self):
+        until(lambda: "this leader now expires leases" in self.member.log(), what="a leader")
+        self.member.end()
+        self.member.flags[0] = "--memory-budget=256MiB"  # for that many
+        until(self.member.start().serves)
         for sent in range(2000, 100_001, 2000):
             with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", [b"\x08\xff\x7f"] * 2000)):
                 until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
         self.assertEqual(self.member.end(signal.SIGTERM), 0)
         self.member.start()
-        until(lambda: self.member.log().count("this leader now expires leases") == 2, what="a leader")
+        until(lambda: self.member.log().count("this leader now expires leases") == 3, what="a leader")
         threads = {(thread / "comm").read_text().strip(): thread for thread in Path(f"/proc/{self.member.process.pid}").glob("task/*")}
         self.assertIn("kvd-apply", threads)
         self.assertGreater(cpu_seconds(threads["kvd-apply"]), 0)
@@ -431,6 +435,13 @@ class UsersAndRoles(OneMember):
         self.expect_a_limit(lambda number: self.call("role/add", name=number + LARGE), 100)
         self.call("role/delete", role="0" + LARGE)
         self.call("role/add", name="1st" + LARGE)
+
+    def test_at_the_limit_a_right_can_still_be_narrowed(self):
+        key = LARGE[:100_000]
+        self.call("role/add", name="r")
+        self.expect_a_limit(lambda number: self.permit("r", number + key), 100)
+        self.call("role/grant", name="r", perm={"permType": "READ", "key": b64("0" + key)})
+        self.assertEqual(self.call("role/get", role="r")["perm"][0].get("permType", "READ"), "READ")
 
     def test_long_names_of_users(self):
         self.expect_a_limit(lambda number: self.add_user(number + LARGE), 100)

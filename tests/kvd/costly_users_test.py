@@ -232,7 +232,7 @@ class Leases(WithUsers):
                     connection.request(2 * number + 1, grant, message(b"\x08\xff\x7f"))
                 sent += 2000
                 until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
-            return before > 78_000 and self.metric("\nkvd_leases") == before
+            return before > 39_000 and self.metric("\nkvd_leases") == before
 
         until(is_refused_for_good, seconds=600, what="the guest has its share")
         self.assertIn("too many leases", self.call_as(guest, "/v3/lease/grant", {"TTL": 60}))

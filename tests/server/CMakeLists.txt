@@ -28,5 +28,5 @@ target_compile_definitions(snapshot_test PRIVATE KVD_MEMBER_CHILD="$<TARGET_FILE
 add_dependencies(snapshot_test member_child)
 # A member's guards: alarms, disk space and corruption checks.
 kvd_test(guards_test
-  SOURCES alarms_test.cc corruption_check_test.cc guards_member_test.cc quota_garbage_test.cc slow_calls_test.cc space_guard_test.cc write_window_test.cc
+  SOURCES alarms_test.cc corruption_check_test.cc guards_member_test.cc long_keys_test.cc quota_garbage_test.cc slow_calls_test.cc space_guard_test.cc write_window_test.cc
   DEPS kv_server)

@@ -91,6 +91,13 @@ TEST(Hash, Differs_when_anything_that_a_reader_could_see_differs) {
   EXPECT_NE(h, hash_of({{"a", "0"}, {"a", "1"}, {"b", "2"}}));
 }
 
+// Members of different versions compare their hashes. The number is from a version that copied each value first.
+TEST(Hash, Of_long_values_stays_the_same) {
+  TempStore s;
+  for (const size_t bytes : {1, 16'384, 700'000}) s.put(std::to_string(bytes), std::string(bytes, 'v'));
+  EXPECT_EQ(s->hash_kv(0).value().hash, 2'912'401'917u);
+}
+
 TEST(Hash, Sees_a_value_that_changed_in_head_alone) {
   TempStore s;
   s.put("a", "1");

@@ -42,6 +42,8 @@ class MemoryBrake {
   // Whether work for clients must pause.
   bool is_on() { return mark_.load(std::memory_order_relaxed) != 0 && is_on(std::chrono::steady_clock::now()); }
   bool is_on(Time now);
+  // As of the last call of is_on(). It costs one atomic load.
+  bool is_past_mark() const { return paused_at_.load(std::memory_order_relaxed) != 0; }
   // For work that grows by many megabytes and can't pause meanwhile: it must give up.
   bool is_past_last_mark() { return (is_on() || paused_at_ != 0) && measure_() > last_mark_; }
   // What is left below the mark once all claims are taken. It costs a system call if there is a mark.

@@ -21,9 +21,6 @@ namespace kv::server {
 // The memory of a lease at the leader, which any member may become.
 inline constexpr size_t kLeaseMemoryBytes = 320;
 
-// How many leases may exist, if clients may take this much memory. Leases get half of it.
-constexpr size_t leases_within(size_t clients_bytes) { return clients_bytes / 2 / kLeaseMemoryBytes; }
-
 struct MemberOptions {
   std::string name = "default";
   std::string data_dir = "kvd.data";
@@ -69,7 +66,7 @@ struct MemberOptions {
   // (store/files/block_policy.h), and every read near those keys pays for the whole block.
   size_t max_user_key_bytes = 4 << 10;
   size_t max_txn_ops = 128;
-  size_t max_leases = 0;           // see leases_within(); 0: no limit
+  size_t max_leases = 0;           // 0: no limit
   size_t max_backups = 4;          // that clients receive at a time
   size_t spare_read_threads = 16;  // see LongReads
   // How often an idle watcher that asked for it is told the store's progress; up to a tenth longer, at random.
@@ -80,7 +77,8 @@ struct MemberOptions {
   // How many calls may wait for their proposal, and their bytes. Beyond either: "etcdserver: too many requests".
   size_t max_pending_calls = 1 << 16;
   size_t max_pending_bytes = 256 << 20;
-  size_t max_bytes_under_way = 16 << 20;  // see ReplicaOptions
+  size_t max_bytes_under_way = 16 << 20;   // see ReplicaOptions
+  size_t max_bytes_sent_ahead = 48 << 20;  // to a follower that has not confirmed them
 
   // How users' tokens are made and checked: "simple", or "jwt," and its options (server/auth/jwt.h).
   std::string auth_token = "simple";
@@ -115,6 +113,7 @@ struct MemberOptions {
   bool record_authors = false;
 
   size_t write_buffer_bytes = 64 << 20;
+  bool store_saves_memory = false;  // see StoreOptions
   size_t block_cache_bytes = 32 << 20;
   // As in store::StoreOptions and raft::LogStore::Options.
   size_t recent_bytes = 8 << 20;

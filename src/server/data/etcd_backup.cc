@@ -1,5 +1,7 @@
 #include "server/data/etcd_backup.h"
 
+#include <google/protobuf/wire_format_lite.h>
+
 #include <algorithm>
 #include <utility>
 #include <vector>
@@ -47,14 +49,28 @@ class History final : public BoltRows {
       kv_.set_create_revision(record.create_revision);
       kv_.set_mod_revision(record.mod.main);
       kv_.set_version(record.version);
-      kv_.set_value(record.value.data(), record.value.size());
-      kv_.set_lease(record.lease);
     }
     kv_.SerializeToString(value);
+    if (!record.tombstone) append_value_and_lease(record, value);
     return true;
   }
 
  private:
+  // The last two fields of the message. In `kv_`, a large value would be in memory once more.
+  static void append_value_and_lease(const store::Record& record, std::string* message) {
+    using Wire = google::protobuf::internal::WireFormatLite;
+    constexpr size_t kAroundValueBytes = 32;
+    message->reserve(message->size() + record.value.size() + kAroundValueBytes);
+    if (!record.value.empty()) {
+      store::put_varint(message, Wire::MakeTag(mvccpb::KeyValue::kValueFieldNumber, Wire::WIRETYPE_LENGTH_DELIMITED));
+      store::put_varint(message, record.value.size());
+      message->append(record.value);
+    }
+    if (record.lease == 0) return;
+    store::put_varint(message, Wire::MakeTag(mvccpb::KeyValue::kLeaseFieldNumber, Wire::WIRETYPE_VARINT));
+    store::put_varint(message, static_cast<uint64_t>(record.lease));
+  }
+
   const std::shared_ptr<StateReader> state_;
   mvccpb::KeyValue kv_;
 };

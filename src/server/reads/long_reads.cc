@@ -174,10 +174,11 @@ class LongReads::Lines : public std::enable_shared_from_this<Lines> {
   bool must_spare(const Ready& ready) const {
     constexpr auto kYoung = std::chrono::seconds(1);
     constexpr size_t kMostYoung = 2;
-    if (!spares_memory_ || !ready.read.needs_memory) return false;
+    const bool spares_all = MemoryBrake::global().is_past_mark();
+    if (!spares_memory_ || !(ready.read.needs_memory || spares_all)) return false;
     size_t young = 0;
     for (const Begun& one : begun_) {
-      if (!one.needs_memory || Clock::now() - one.at >= kYoung) continue;
+      if (one.needs_memory != ready.read.needs_memory || Clock::now() - one.at >= kYoung) continue;
       if (one.caller == ready.caller || ++young == kMostYoung) return true;
     }
     return false;

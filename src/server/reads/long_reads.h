@@ -46,7 +46,7 @@ class LongReads {
   void add_first(CallPtr call, Work work);
   // While this is on, two reads run at a time, and one of each caller. Those that have run for a second don't count, or
   // they would hold up all others. No account counts what a read takes inside RocksDB: a block of each sorted run, and
-  // a block may be a large value. Any thread.
+  // a block may be a large value. Short reads are held to that only past the mark of the MemoryBrake. Any thread.
   void spare_memory(bool on);
   // A running read keeps replaced rows and files on this member's disk, where no quota counts them. So while that disk
   // is short, a read that has run for some seconds must end with errors::read_holds_disk(). Any thread.

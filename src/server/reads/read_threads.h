@@ -46,6 +46,12 @@ class ReadThreads {
   // For a check, which makes no answer. It never waits behind lists: a lease may depend on it.
   LongReads& with(Effort effort) { return effort == Effort::kAny ? long_checks_ : disk_reads_; }
 
+  // As LongReads::spare_memory(). Long checks are left out: they read no values.
+  void spare_memory(bool on) {
+    long_reads_.spare_memory(on);
+    disk_reads_.spare_memory(on);
+  }
+
   // As LongReads::stop(), for all kinds.
   void stop(const Status& why) {
     disk_reads_.stop(why);

@@ -35,40 +35,44 @@ void append_header(std::string& out, uint64_t id, uint16_t kind, uint16_t count,
   append(out, pages - 1);
 }
 
-// Collects elements; their keys and values follow after the last element.
+// Appends the elements of a page to its header. Their keys and values follow after the last element.
 class Elements {
  public:
-  explicit Elements(size_t count) : count_(count) {}
+  // `page` has only its header so far. It takes `pages` pages in the end.
+  Elements(std::string* page, uint32_t pages, size_t count)
+      : page_(*page), bytes_(size_t{pages} * kPageBytes), next_(page->size()), end_(next_ + count * kElementBytes) {
+    page_.reserve(bytes_);
+    page_.resize(end_);
+  }
 
   void add_row(uint32_t flags, std::string_view key, std::string_view value) {
-    append(elements_, flags);
-    append(elements_, offset());
-    append(elements_, static_cast<uint32_t>(key.size()));
-    append(elements_, static_cast<uint32_t>(value.size()));
-    bytes_.append(key).append(value);
-    ++added_;
+    add_element(flags, offset(), static_cast<uint32_t>(key.size()), static_cast<uint32_t>(value.size()));
+    page_.append(key).append(value);
   }
   void add_page(std::string_view key, uint64_t page) {
-    append(elements_, offset());
-    append(elements_, static_cast<uint32_t>(key.size()));
-    append(elements_, page);
-    bytes_.append(key);
-    ++added_;
+    add_element(offset(), static_cast<uint32_t>(key.size()), page);
+    page_.append(key);
   }
-  void finish(std::string* page, uint32_t pages) const {
-    KV_CHECK(added_ == count_ && page->size() + elements_.size() + bytes_.size() <= size_t{pages} * kPageBytes,
-             "a page is as it was planned");
-    page->reserve(size_t{pages} * kPageBytes);
-    page->append(elements_).append(bytes_);
-    page->resize(size_t{pages} * kPageBytes, '\0');
+  void finish() {
+    KV_CHECK(next_ == end_ && page_.size() <= bytes_, "a page is as it was planned");
+    page_.resize(bytes_, '\0');
   }
 
  private:
-  uint32_t offset() const { return static_cast<uint32_t>((count_ - added_) * kElementBytes + bytes_.size()); }
+  // From the next element to its key.
+  uint32_t offset() const { return static_cast<uint32_t>(page_.size() - next_); }
 
-  const size_t count_;
-  size_t added_ = 0;
-  std::string elements_, bytes_;
+  template <typename... Fields>
+  void add_element(Fields... fields) {
+    static_assert((sizeof fields + ...) == kElementBytes);
+    KV_CHECK(next_ < end_, "a page is as it was planned");
+    ((std::memcpy(&page_[next_], &fields, sizeof fields), next_ += sizeof fields), ...);
+  }
+
+  std::string& page_;
+  const size_t bytes_;
+  size_t next_;
+  const size_t end_;  // of the elements
 };
 
 class FewRows final : public BoltRows {
@@ -225,7 +229,7 @@ void BoltEncoder::make_head(std::string* chunk) const {
 
 Status BoltEncoder::make_leaf(const Page& page, BoltRows& rows, std::string* chunk) {
   append_header(*chunk, page.id, kLeaf, page.elements, page.pages);
-  Elements elements(page.elements);
+  Elements elements(chunk, page.pages, page.elements);
   std::string key, value;
   for (size_t i = 0; i < page.elements; ++i) {
     const Result<bool> found = rows.next(&key, &value);
@@ -233,27 +237,27 @@ Status BoltEncoder::make_leaf(const Page& page, BoltRows& rows, std::string* chu
     KV_CHECK(*found, "the rows are the same each time");
     elements.add_row(0, key, value);
   }
-  elements.finish(chunk, page.pages);
+  elements.finish();
   return {};
 }
 
 void BoltEncoder::make_branch(const Page& page, const Page* children, std::string* chunk) const {
   append_header(*chunk, page.id, kBranch, page.elements, page.pages);
-  Elements elements(page.elements);
+  Elements elements(chunk, page.pages, page.elements);
   for (size_t i = 0; i < page.elements; ++i) elements.add_page(children[i].first_key, children[i].id);
-  elements.finish(chunk, page.pages);
+  elements.finish();
 }
 
 void BoltEncoder::make_root(std::string* chunk) const {
   append_header(*chunk, root_, kLeaf, static_cast<uint16_t>(buckets_.size()), 1);
-  Elements elements(buckets_.size());
+  Elements elements(chunk, 1, buckets_.size());
   for (size_t i = 0; i < buckets_.size(); ++i) {
     std::string bucket;
     append(bucket, trees_[i].levels.back().front().id);
     append(bucket, uint64_t{0});
     elements.add_row(kBucketFlag, buckets_[i].name, bucket);
   }
-  elements.finish(chunk, 1);
+  elements.finish();
 }
 
 }  // namespace kv::store

@@ -28,6 +28,7 @@
 #include "base/stopwatch.h"
 #include "base/system/file_limit.h"
 #include "base/system/files.h"
+#include "base/system/memory_brake.h"
 #include "store/files/block_policy.h"
 #include "store/files/errors.h"
 #include "store/files/flush_gate.h"
@@ -74,7 +75,7 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   // One thread applies; background work writes little and rarely.
   db.allow_concurrent_memtable_write = false;
   db.enable_write_thread_adaptive_yield = false;
-  db.max_background_jobs = 3;
+  db.max_background_jobs = o.saves_memory ? 2 : 3;  // one of them flushes
   // Otherwise a reader that releases the last use of a table would delete its file.
   db.avoid_unnecessary_blocking_io = true;
   // Nothing is ingested. But without this, RocksDB 7 writes each table of history a second time, only to set its
@@ -82,8 +83,10 @@ rocksdb::DBOptions db_options(const StoreOptions& o) {
   db.allow_ingest_behind = ROCKSDB_MAJOR == 7;
   db.bytes_per_sync = 1 << 20;
   db.strict_bytes_per_sync = true;  // as write_paced() does, for the same reason
+  // Each flush and each merge has such a buffer, and a large value would make it grow to a megabyte.
+  db.writable_file_max_buffer_size = 128 << 10;
   // Without it, a merge makes a system call for each block that it reads: half as much CPU again.
-  db.compaction_readahead_size = 256 << 10;
+  db.compaction_readahead_size = o.saves_memory ? 0 : 256 << 10;
   // Half of the files that clients can't use; the raft log and the streams between members have the rest.
   db.max_open_files = static_cast<int>(std::min<size_t>(1000, files_kept_from_clients() / 2));
   // A file must take no more disk space than it has data: the free space is monitored and must not seem to fluctuate.
@@ -309,6 +312,7 @@ Result<std::unique_ptr<Database>> Database::open_for_reading(const std::string& 
   options.shared_tables = shared_tables;
   options.create_if_missing = false;
   options.block_cache_bytes = 1 << 20;
+  options.saves_memory = true;
   return open(options, true);
 }
 
@@ -367,8 +371,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
                        database->merge_pauses_,   database->throttle_,    merge_guard};
-  const auto files =
-      merge_guard->wrap(std::make_shared<TornManifestFiles>(std::make_shared<TableFiles>(options.shared_tables)));
+  const auto files = merge_guard->wrap(
+      std::make_shared<TornManifestFiles>(std::make_shared<TableFiles>(options.shared_tables, options.saves_memory)));
   const auto failed = [tell = options.disk_failed](Status status) {
     if (tell) tell(std::move(status));
   };
@@ -389,6 +393,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
   database->db_.reset(db);
   database->flush_on_close_ = options.flush_on_close && !for_reading;
+  database->write_buffer_bytes_ = options.write_buffer_bytes;
   database->flush_at_bytes_ = options.write_buffer_bytes / 8 * 7;
   std::copy(handles.begin(), handles.end(), database->handles_);
   for (int family = 0; family < kFamilies; ++family) {
@@ -490,9 +495,24 @@ Status Database::write(rocksdb::WriteBatch* batch) const {
   return flush_when_full(*batch);
 }
 
+void Database::wait_for_memory(size_t bytes) const {
+  constexpr size_t kLargeBytes = 256 << 10;
+  if (bytes < kLargeBytes) return;
+  const auto end = std::chrono::steady_clock::now() + MemoryBrake::kLongestPause;
+  while (MemoryBrake::global().unclaimed_bytes() < bytes && is_flushing() && std::chrono::steady_clock::now() < end)
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+}
+
+bool Database::is_flushing() const {
+  constexpr const char* kWaiting = "rocksdb.num-immutable-mem-table";
+  return property(head(), kWaiting) + property(history(), kWaiting) > 0;
+}
+
 Status Database::flush_when_full(const rocksdb::WriteBatch& batch) const {
   const uint64_t bytes = batch.GetDataSize() + batch.Count() * kLeastEntryBytes;
-  if (unflushed_.fetch_add(bytes, std::memory_order_relaxed) + bytes < flush_at_bytes_) return {};
+  const uint64_t unflushed = unflushed_.fetch_add(bytes, std::memory_order_relaxed) + bytes;
+  // The next write may be as large, and must fit too.
+  if (unflushed < flush_at_bytes_ && unflushed + bytes <= write_buffer_bytes_) return {};
   return begin_flush();
 }
 
@@ -512,9 +532,7 @@ Status Database::write_in_background(rocksdb::WriteBatch* batch, Wait wait) cons
   options.low_pri = true;
   options.no_slowdown = true;
   // RocksDB tells of slow flushes only when all memtables are full, and then clients wait too.
-  constexpr const char* kWaiting = "rocksdb.num-immutable-mem-table";
-  const bool flush_lags =
-      unflushed_ >= flush_at_bytes_ / 2 && property(head(), kWaiting) + property(history(), kWaiting) > 0;
+  const bool flush_lags = unflushed_ >= flush_at_bytes_ / 2 && is_flushing();
   const Stopwatch writing;
   const rocksdb::Status s = flush_lags ? rocksdb::Status::Incomplete() : db_->Write(options, batch);
   store_metrics().compaction_write_ms.observe(writing.seconds() * 1000);

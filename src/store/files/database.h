@@ -67,6 +67,9 @@ class Database {
 
   // Without WAL.
   Status write(rocksdb::WriteBatch* batch) const;
+  // Call it before a write of `bytes`. Near the process's budget, a large write waits a moment for the memtables that
+  // are being flushed. RocksDB alone would let three of them fill, each with a large value beyond its size.
+  void wait_for_memory(size_t bytes) const;
   // For background work. While RocksDB is behind with its flushes or compactions, each such write first waits long
   // enough to keep these writes below kBackgroundBytesPerSecond, so that clients get the disk. `wait` waits, or returns
   // early when the caller must stop.
@@ -153,6 +156,7 @@ class Database {
   uint64_t unflushed_bytes(int family) const;
   // The most that one merge of the family writes.
   uint64_t merge_bytes(rocksdb::ColumnFamilyHandle* family) const;
+  bool is_flushing() const;
   // Begins a flush when the memtables are full.
   Status flush_when_full(const rocksdb::WriteBatch& batch) const;
 
@@ -194,6 +198,7 @@ class Database {
   mutable std::atomic<bool> is_defragmenting_{false};
   uint64_t least_free_bytes_ = 0;
   bool has_quota_ = false;
+  uint64_t write_buffer_bytes_ = 0;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began
 };

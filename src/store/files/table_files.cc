@@ -31,7 +31,7 @@ IOStatus miss() {
 
 class Table final : public rocksdb::FSRandomAccessFile {
  public:
-  explicit Table(std::string name) : name_(std::move(name)) {}
+  Table(std::string name, bool prefetches) : name_(std::move(name)), prefetches_(prefetches) {}
   ~Table() override {
     if (fd_ >= 0) ::close(fd_);
   }
@@ -54,6 +54,13 @@ class Table final : public rocksdb::FSRandomAccessFile {
     IOStatus status = is_limited ? read_cached(at, bytes, scratch) : read(at, bytes, scratch);
     *result = rocksdb::Slice(scratch, status.ok() ? bytes : 0);
     return status;
+  }
+
+  IOStatus Prefetch(uint64_t offset, size_t bytes, const rocksdb::IOOptions&, rocksdb::IODebugContext*) override {
+    if (!prefetches_) return IOStatus::NotSupported();
+    if (!ReadLimit::forbids_disk())
+      (void)::posix_fadvise(fd_, static_cast<off_t>(offset), static_cast<off_t>(bytes), POSIX_FADV_WILLNEED);
+    return IOStatus::OK();
   }
 
   void Hint(AccessPattern pattern) override {
@@ -85,6 +92,7 @@ class Table final : public rocksdb::FSRandomAccessFile {
   }
 
   const std::string name_;
+  const bool prefetches_;
   int fd_ = -1;
   uint64_t size_bytes_ = 0;
   mutable std::atomic<bool> knows_cache_{true};  // its file system has RWF_NOWAIT
@@ -95,7 +103,7 @@ class Table final : public rocksdb::FSRandomAccessFile {
 IOStatus TableFiles::NewRandomAccessFile(const std::string& name, const rocksdb::FileOptions&,
                                          std::unique_ptr<rocksdb::FSRandomAccessFile>* file, rocksdb::IODebugContext*) {
   if (ReadLimit::forbids_disk()) return miss();
-  auto table = std::make_unique<Table>(locate_table(name, shared_tables_));
+  auto table = std::make_unique<Table>(locate_table(name, shared_tables_), /*prefetches=*/saves_memory_);
   IOStatus opened = table->open();
   if (opened.ok()) *file = std::move(table);
   return opened;

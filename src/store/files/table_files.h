@@ -3,8 +3,9 @@
 // Under a ReadLimit that forbids the disk, a read gets only what is in the kernel's cache (RWF_NOWAIT), and no table is
 // opened. Some file systems can't tell what is cached. There the read waits.
 //
-// The files don't offer to prefetch. With that offer, RocksDB makes one system call for each block of 4 KiB. Without
-// it, its iterators read growing pieces of up to 256 KiB. A list of 2 KB objects then costs a fifth less CPU.
+// The files usually don't offer to prefetch. With that offer, RocksDB makes one system call for each block of 4 KiB.
+// Without it, its iterators read growing pieces of up to 256 KiB. A list of 2 KB objects then costs a fifth less CPU.
+// But an iterator keeps a buffer for each sorted run that it has passed, as large as the largest value there.
 #pragma once
 
 #include <rocksdb/file_system.h>
@@ -17,9 +18,11 @@ namespace kv::store {
 
 class TableFiles final : public rocksdb::FileSystemWrapper {
  public:
-  // See StoreOptions::shared_tables.
-  explicit TableFiles(std::string shared_tables = {})
-      : FileSystemWrapper(rocksdb::FileSystem::Default()), shared_tables_(std::move(shared_tables)) {}
+  // For both, see StoreOptions.
+  explicit TableFiles(std::string shared_tables = {}, bool saves_memory = false)
+      : FileSystemWrapper(rocksdb::FileSystem::Default()),
+        shared_tables_(std::move(shared_tables)),
+        saves_memory_(saves_memory) {}
 
   const char* Name() const override { return "kvd.TableFiles"; }
 
@@ -36,6 +39,7 @@ class TableFiles final : public rocksdb::FileSystemWrapper {
 
  private:
   const std::string shared_tables_;
+  const bool saves_memory_;
 };
 
 // The error of such a read. RocksDB expects this code of any read, because its own deadlines have it.

@@ -43,6 +43,9 @@ struct StoreOptions {
   std::string shared_tables;
   bool create_if_missing = true;
   size_t write_buffer_bytes = 64 << 20;  // memtables, all column families together, before a flush begins
+  // Spends CPU to keep few large values in memory: scans and merges have no buffers for reading ahead (table_files.h),
+  // and one merge runs at a time. All stores of a process share the threads for merges, so the latter needs it in all.
+  bool saves_memory = false;
   size_t block_cache_bytes = 256 << 20;
   size_t recent_bytes = 32 << 20;      // the newest changes, kept in memory for reads slightly in the past and watchers
   size_t head_cache_bytes = 32 << 20;  // what the apply thread caches of keys, without their values

@@ -1,5 +1,7 @@
 #include "store/mvcc/hash.h"
 
+#include <algorithm>
+
 #include "base/checksum.h"
 #include "store/files/errors.h"
 
@@ -14,10 +16,18 @@ uint64_t hash_record(Seed seed, std::string_view key, const Record& record, std:
   scratch->clear();
   Record plain = record;
   plain.prev = Rev();
+  // The value comes last. A long one is not copied.
+  constexpr size_t kLongBytes = 16 << 10;
+  const bool is_long = record.value.size() >= kLongBytes && !record.tombstone;
+  if (is_long) plain.value = {};
   put_varint(scratch, key.size());
   scratch->append(key);
   encode_record(plain, scratch);
-  return checksum(*scratch, seed);
+  if (!is_long) return checksum(*scratch, seed);
+  Checksum sum(seed);
+  sum.add(*scratch);
+  sum.add(record.value);
+  return sum.value();
 }
 
 // Adds up the records' hashes, and reports to the pace how much was read.
@@ -29,7 +39,7 @@ class Summer {
   bool add(Seed seed, std::string_view key, const Record& record) {
     sum_ += hash_record(seed, key, record, &scratch_);
     if (!pace_) return true;
-    bytes_ += scratch_.size();
+    bytes_ += std::max(scratch_.size(), record.value.size());
     if (bytes_ < kTellEveryBytes) return true;
     given_up_ = !pace_(bytes_);
     bytes_ = 0;
