@@ -173,11 +173,14 @@ class CostlyServices(OneMember):
                 until(lambda: self.metric("\nkvd_leases") >= min(leases + 500, 65_535), what="the keys")
         self.expect_little_memory()
 
-    def test_a_new_leader_takes_over_many_leases_beside_raft(self):
+    def make_room_for_many_leases(self):
         until(lambda: "this leader now expires leases" in self.member.log(), what="a leader")
         self.member.end()
-        self.member.flags[0] = "--memory-budget=256MiB"  # for that many
+        self.member.flags[0] = "--memory-budget=256MiB"
         until(self.member.start().serves)
+
+    def test_a_new_leader_takes_over_many_leases_beside_raft(self):
+        self.make_room_for_many_leases()
         for sent in range(2000, 100_001, 2000):
             with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", [b"\x08\xff\x7f"] * 2000)):
                 until(lambda: self.metric('grpc_server_handled_total.*grpc_method="LeaseGrant"') >= sent, what="answers")
@@ -376,6 +379,7 @@ class CostlyServices(OneMember):
 
     def test_chosen_lease_ids_do_not_slow_down_a_new_leader(self):
         buckets = 62_233  # that libstdc++ gives a hash table of this many
+        self.make_room_for_many_leases()
         for first in range(1, 60_000, 2000):
             grants = [b"\x08\xff\x7f\x10" + varint(n * buckets) for n in range(first, first + 2000)]
             with contextlib.closing(self.send_unread("/etcdserverpb.Lease/LeaseGrant", grants)):

@@ -4,7 +4,6 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <rocksdb/perf_context.h>
-#include <rocksdb/perf_level.h>
 
 #include <future>
 #include <random>
@@ -427,11 +426,9 @@ class LargeAnswers : public ApplierTest {
 
 // RocksDB counts the bytes that a get finds, and in an iteration only the first row.
 uint64_t bytes_read(absl::FunctionRef<void()> work) {
-  rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
   rocksdb::get_perf_context()->Reset();
   work();
   const uint64_t bytes = rocksdb::get_perf_context()->iter_read_bytes + rocksdb::get_perf_context()->get_read_bytes;
-  rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable);
   return bytes;
 }
 

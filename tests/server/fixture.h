@@ -11,6 +11,7 @@
 #include <string>
 #include <utility>
 
+#include "harness/eventually.h"
 #include "harness/ports.h"
 #include "server/call/call.h"
 #include "server/member.h"
@@ -86,16 +87,6 @@ inline Answer<etcdserverpb::RangeResponse> get(Member& member, const std::string
   return call(member, &Member::range, request);
 }
 
-// Waits until `condition` holds, for `seconds` at most.
-template <typename Condition>
-bool eventually(Condition condition, int seconds = 60) {
-  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
-  while (!condition()) {
-    if (std::chrono::steady_clock::now() > deadline) return false;
-    std::this_thread::yield();
-    usleep(1000);
-  }
-  return true;
-}
+using harness::eventually;
 
 }  // namespace kv::server

@@ -5,12 +5,12 @@
 #include <absl/functional/function_ref.h>
 #include <gmock/gmock.h>
 #include <rocksdb/perf_context.h>
-#include <rocksdb/perf_level.h>
 
 #include <algorithm>
 #include <set>
 
 #include "base/random.h"
+#include "harness/eventually.h"
 #include "store/change_source.h"
 #include "store/files/database.h"
 #include "store/files/deleted_ranges.h"
@@ -20,16 +20,16 @@
 namespace kv::store {
 namespace {
 
+using harness::eventually;
+
 constexpr int kDeleted = 3000;
 // How many one read may step over. A few are harmless: rows that the read itself is about.
 constexpr uint64_t kFew = 20;
 
 uint64_t traces_seen(absl::FunctionRef<void()> work) {
-  rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
   rocksdb::get_perf_context()->Reset();
   work();
   const uint64_t seen = rocksdb::get_perf_context()->internal_delete_skipped_count;
-  rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable);
   return seen;
 }
 
@@ -47,6 +47,37 @@ TEST(RowRange, With_a_prefix_ends_behind_the_last_row_that_begins_so) {
   EXPECT_EQ(RowRange::with_prefix("a\xff\xff").end, "b");
   EXPECT_EQ(RowRange::with_prefix("\xff\xff").end, std::nullopt);
   EXPECT_EQ(RowRange::with_prefix("").end, std::nullopt);
+}
+
+TEST(RowIterator, One_with_a_snapshot_releases_flushed_memtables_and_sees_the_same_rows) {
+  constexpr int kRows = 4;
+  TempDir directory;
+  StoreOptions options = roomy();
+  options.path = directory.path() + "/state";
+  const auto database = Database::open(options).value();
+  auto* const family = database->lease();
+  const auto put = [&](const std::string& row, const std::string& value) {
+    rocksdb::WriteBatch batch;
+    batch.Put(family, row, value);
+    ASSERT_TRUE(database->write(&batch).ok());
+  };
+  for (int i = 0; i < kRows; ++i) put(number(i), "old");
+  const auto snapshot = database->take_snapshot();
+  RowIterator rows(*database, family, RowRange::all(), {.snapshot = snapshot.get()});
+  const auto expect_after_a_flush = [&](void (RowIterator::*move)(), int row) {
+    put(number(row), std::string(8 << 20, 'n'));
+    put(number(row) + "new", "");
+    ASSERT_TRUE(database->flush().ok());
+    ASSERT_TRUE(eventually([&] { return rows.is_stale(); }));
+    (rows.*move)();
+    ASSERT_TRUE(rows.valid());
+    EXPECT_EQ(rows.key(), number(row));
+    EXPECT_EQ(rows.value(), "old");
+    EXPECT_TRUE(eventually([&] { return database->property(family, "rocksdb.size-all-mem-tables") < 4 << 20; }));
+  };
+  expect_after_a_flush(&RowIterator::first, 0);
+  for (int i = 1; i < kRows; ++i) expect_after_a_flush(&RowIterator::next, i);
+  for (int i = kRows - 2; i >= 0; --i) expect_after_a_flush(&RowIterator::previous, i);
 }
 
 TEST(DeletedRanges, Bounds_that_are_too_long_to_remember_hide_no_row) {

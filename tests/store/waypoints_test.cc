@@ -3,7 +3,6 @@
 #include "store/files/waypoints.h"
 
 #include <rocksdb/perf_context.h>
-#include <rocksdb/perf_level.h>
 
 #include <map>
 #include <set>
@@ -89,11 +88,9 @@ void tidy(TempStore& store) {
 // The number of keys that RocksDB compares while everything is read at the revision: that measures the work, whatever
 // the machine does meanwhile.
 uint64_t work_of_reading(TempStore& store, int64_t revision) {
-  rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
   rocksdb::get_perf_context()->Reset();
   store.range(kZero, kZero, revision);
   const uint64_t work = rocksdb::get_perf_context()->user_key_comparison_count;
-  rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable);
   return work;
 }
 

@@ -185,6 +185,7 @@ class Database::GrowingTables final : public rocksdb::EventListener {
       of_merges_.emplace(table.job_id, Table{table.file_path});
   }
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override {
+    ++flushes_;
     const std::lock_guard lock(mutex_);
     of_flushes_.erase(of_flushes_.begin(), of_flushes_.upper_bound(flush.job_id));
   }
@@ -200,6 +201,7 @@ class Database::GrowingTables final : public rocksdb::EventListener {
       for (auto& [job, table] : *tables) table.bytes += table.path == path ? bytes : 0;
   }
 
+  const std::atomic<uint64_t>& flushes() const { return flushes_; }
   uint64_t flushing_bytes() const { return bytes_of(of_flushes_); }
   uint64_t merging_bytes() const { return bytes_of(of_merges_); }
 
@@ -217,6 +219,7 @@ class Database::GrowingTables final : public rocksdb::EventListener {
     return sum;
   }
 
+  std::atomic<uint64_t> flushes_{0};
   mutable std::mutex mutex_;  // guards the next two
   Tables of_flushes_;
   Tables of_merges_;
@@ -364,6 +367,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   // Each shard of the cache keeps at least one table open.
   if (db_opts.max_open_files < 512) db_opts.table_cache_numshardbits = 1;
   database->growing_tables_ = std::make_shared<GrowingTables>();
+  database->flushes_ = &database->growing_tables_->flushes();
   database->table_sizes_ = std::make_shared<TableSizes>();
   database->throttle_ = std::make_shared<Throttle>();
   database->flush_gate_ = std::make_shared<FlushGate>();

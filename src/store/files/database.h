@@ -148,6 +148,8 @@ class Database {
 
  private:
   friend class RowIterator;
+  // How many have been completed.
+  uint64_t flushes() const { return flushes_->load(std::memory_order_acquire); }
   friend struct DatabaseInTests;
 
   // A read that fails tells only its client, so it is also logged and counted.
@@ -181,6 +183,7 @@ class Database {
   const std::unique_ptr<WaypointFilter> waypoint_filter_ = std::make_unique<WaypointFilter>();  // outlives db_
   std::unique_ptr<rocksdb::Env> env_;                                                           // outlives db_
   std::shared_ptr<GrowingTables> growing_tables_;
+  const std::atomic<uint64_t>* flushes_ = nullptr;  // its counter
   std::shared_ptr<Throttle> throttle_;
   std::shared_ptr<TableSizes> table_sizes_;
   std::shared_ptr<FlushGate> flush_gate_;

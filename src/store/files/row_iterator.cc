@@ -25,45 +25,65 @@ RowRange RowRange::with_prefix(std::string_view prefix) {
 }
 
 RowIterator::RowIterator(const Database& database, rocksdb::ColumnFamilyHandle* family, RowRange range, Options options)
-    : limit_(ReadLimit::current_),
+    : database_(database),
+      family_(family),
+      options_(options),
+      limit_(ReadLimit::current_),
       range_(std::move(range)),
       begin_(range_.begin),
       end_(range_.end ? *range_.end : std::string_view()) {
   if (range_.end && *range_.end <= range_.begin) return;
+  open();
+  moved();
+}
+
+void RowIterator::open() {
   rocksdb::ReadOptions read;
-  read.snapshot = options.snapshot;
-  read.fill_cache = options.fill_cache;
+  read.snapshot = options_.snapshot;
+  read.fill_cache = options_.fill_cache;
   // The state has none. While RocksDB 7.8 looks for them, it loses the error of the first read in a further table of a
   // level. A scan would then end early and report success.
   read.ignore_range_deletions = true;
   if (limit_ != nullptr) read.max_skippable_internal_keys = limit_->rows_for_new_iterator();
   if (!range_.begin.empty()) read.iterate_lower_bound = &begin_;
   if (range_.end) read.iterate_upper_bound = &end_;
-  iterator_.reset(database.db_->NewIterator(read, family));
-  moved();
+  flushes_ = database_.flushes();
+  iterator_.reset(database_.db_->NewIterator(read, family_));
 }
 
+bool RowIterator::is_stale() const { return iterator_ && flushes_ != database_.flushes(); }
+
 void RowIterator::first() {
-  if (can_seek()) iterator_->SeekToFirst();
+  if (begin_seek()) iterator_->SeekToFirst();
   moved();
 }
 void RowIterator::last() {
-  if (can_seek()) iterator_->SeekToLast();
+  if (begin_seek()) iterator_->SeekToLast();
   moved();
 }
 void RowIterator::seek(std::string_view row) {
-  if (can_seek()) iterator_->Seek(slice(row));
+  if (begin_seek()) iterator_->Seek(slice(row));
   moved();
 }
 void RowIterator::seek_back(std::string_view row) {
-  if (can_seek()) iterator_->SeekForPrev(slice(row));
+  if (begin_seek()) iterator_->SeekForPrev(slice(row));
   moved();
 }
 void RowIterator::next() {
+  if (must_reopen()) {
+    const std::string row(key());
+    seek(row);
+    if (!valid() || key() != row) return;  // a merge may drop a waypoint, whatever snapshots there are
+  }
   iterator_->Next();
   moved();
 }
 void RowIterator::previous() {
+  if (must_reopen()) {
+    const std::string row(key());
+    seek_back(row);
+    if (!valid() || key() != row) return;
+  }
   iterator_->Prev();
   moved();
 }
@@ -71,6 +91,12 @@ void RowIterator::previous() {
 // RocksDB forgets its error at each seek.
 bool RowIterator::can_seek() const {
   return iterator_ && (iterator_->Valid() || iterator_->status().ok() || iterator_->status().IsIncomplete());
+}
+
+bool RowIterator::begin_seek() {
+  if (!can_seek()) return false;
+  if (must_reopen()) open();
+  return true;
 }
 
 void RowIterator::moved() {

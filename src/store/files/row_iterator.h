@@ -2,6 +2,9 @@
 // bounds is a trap: when the wanted range has no more rows, RocksDB continues over the tombstones of all deleted rows
 // after it, up to the next existing row. After 100,000 rows have been deleted, each such lookup costs 100,000 steps,
 // until RocksDB has compacted the tombstones away.
+//
+// RocksDB's iterator also keeps the memtables of its start in memory, although they have been flushed. Each long read
+// would keep its own. So one with a snapshot is replaced at its first move after a flush.
 #pragma once
 
 #include <rocksdb/db.h>
@@ -46,6 +49,7 @@ class RowIterator {
   // Each stays within the range.
   void first();
   void last();
+  // `row` must not point into key() or value().
   void seek(std::string_view row);       // to the row, or else to the next one
   void seek_back(std::string_view row);  // to the row, or else to the one before
   void next();                           // both only when valid()
@@ -58,6 +62,9 @@ class RowIterator {
   std::string_view key() const { return {iterator_->key().data(), iterator_->key().size()}; }
   std::string_view value() const { return {iterator_->value().data(), iterator_->value().size()}; }
 
+  // Whether it keeps memtables that are no longer needed. Destroy it then, unless it will move soon.
+  bool is_stale() const;
+
   // `what` names the place, for the error's text: "state: reading meta".
   Status status(std::string_view what) const;
 
@@ -65,13 +72,20 @@ class RowIterator {
   static uint64_t skipped_on_this_thread();
 
  private:
+  void open();
   bool can_seek() const;
+  bool begin_seek();
+  bool must_reopen() const { return options_.snapshot != nullptr && limit_ == nullptr && is_stale(); }
   void moved();
 
+  const Database& database_;
+  rocksdb::ColumnFamilyHandle* const family_;
+  const Options options_;
   ReadLimit* const limit_;
   const RowRange range_;
   const rocksdb::Slice begin_, end_;             // of range_'s bytes; RocksDB reads them while it iterates
   std::unique_ptr<rocksdb::Iterator> iterator_;  // null: no row can be in the range
+  uint64_t flushes_ = 0;                         // of the database, when that was made
 };
 
 }  // namespace kv::store

@@ -97,6 +97,12 @@ class HistoryCursor {
   // The key's change at `rev` should have a waypoint, but find_after() did not find it.
   void missing_waypoint(std::string_view key, Rev rev);
 
+  // Call it regularly during a long request that may not need history any more: see RowIterator::is_stale().
+  // No earlier result is valid afterwards.
+  void release_memtables() {
+    if (rows_ && rows_->is_stale() && !rows_->has_failed()) rows_.reset();
+  }
+
  private:
   // `begins_record`: the change is known to be the first of its record.
   Result<bool> find(Rev rev, bool begins_record, Change* change);

@@ -114,6 +114,7 @@ Status CommittedView::advance_to_snapshot() {
 }
 
 Result<bool> CommittedView::settle_committed(std::string_view key, Record* record, int64_t at, Values values) {
+  if (history_) history_->release_memtables();
   const bool lacks_value = record->value_in_history && values == Values::kNeeded;
   if (record->mod.main <= at && !lacks_value) return !record->tombstone;
   if (!history_) history_.emplace(history_files(), recent_);
@@ -158,6 +159,7 @@ Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values,
 
 Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) {
   KV_CHECK(snapshot() != nullptr, "a scan needs a snapshot");
+  if (history_) history_->release_memtables();
   HeadIterator it(database_, snapshot(), range, reverse, room_);
   for (; it.valid(); it.next()) {
     Record record;
@@ -188,7 +190,10 @@ Result<int64_t> CommittedView::count(const KeyRange& range, int64_t at) {
     // Goes back from the counts' revision to ours, unless that takes longer than a scan.
     if (inner.revision - at > inner.keys) return count_by_walking(range, at);
     // The counts may be newer than the snapshot.
-    const HistoryFiles now{database_, nullptr, published_.compacted.load(std::memory_order_acquire)};
+    if (history_) history_->release_memtables();
+    const int64_t compacted = published_.compacted.load(std::memory_order_acquire);
+    const auto newer = database_.take_snapshot();
+    const HistoryFiles now{database_, newer.get(), compacted};
     KV_RETURN_IF_ERROR(scan_history(now, &recent_, at, inner.revision, [&](const Change& change, std::string_view) {
       if (inner.contains(change.key)) keys -= count_delta(change.record);
       return look(change.key.size() + change.record.value.size());
