@@ -26,6 +26,7 @@ DividedMemory divide_memory(const MemoryChoice& choice, size_t machine_bytes, se
     const MemoryPlan whole = choice.budget != 0 ? plan : MemoryPlan(std::max(machine_bytes, kLeastMemoryBudget));
     member.max_key_bytes = whole.key;
     member.max_bound_bytes = whole.bounds;
+    member.max_unmerged_scan_bytes = whole.unmerged_blocks;
     member.max_auth_bytes = whole.auth;
   }
   member.spare_read_threads = std::min(member.spare_read_threads, budget / kBudgetPerSpareThread);

@@ -26,6 +26,8 @@ struct MemoryPlan {
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
   // The program and its storage while values of the largest size are written, merged, hashed and backed up at once.
   static constexpr size_t kBusyMember = 96 << 20;
+  // Measured with values of 10 MB: they took a member past a budget of 256 MiB, but not past 512.
+  static constexpr size_t kBudgetPerRequestByte = 48;
 
   // `budget` is at least kLeastMemoryBudget.
   explicit constexpr MemoryPlan(size_t budget)
@@ -36,6 +38,7 @@ struct MemoryPlan {
         audit(budget / 32),
         key(budget / 1024),
         bounds(budget / 16),
+        unmerged_blocks(budget / 8),
         auth(budget / 16) {
     const size_t storage = budget - clients - kProgram;
     const size_t part = storage / 27;
@@ -56,6 +59,7 @@ struct MemoryPlan {
   size_t audit;       // lines that wait for a slow output
   size_t key;         // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
   size_t bounds;      // the first and the last keys of all tables
+  size_t unmerged_blocks;  // of long keys, which one scan or merge holds
   size_t auth;        // all users and roles; near the budget, clients get that much less
   size_t write_buffer = 0;
   size_t log_memtable = 0;

@@ -155,11 +155,15 @@ void LocalMember::alarm(CallPtr call, std::unique_ptr<AlarmRequest> request, Don
 // ---- space ----
 
 Status LocalMember::check_long_keys(const kvdpb::Command& command, size_t bytes) const {
-  constexpr size_t kUsualKeyBytes = 4 << 10;
+  using store::kUsualKeyBytes;
   if (bytes <= kUsualKeyBytes || options_.max_key_bytes == SIZE_MAX) return {};
   const size_t longest = longest_key(command);
   if (longest > options_.max_key_bytes) return errors::key_too_long(options_.max_key_bytes);
-  if (longest <= kUsualKeyBytes || store_->stats().bound_bytes < options_.max_bound_bytes) return {};
+  if (longest <= kUsualKeyBytes) return {};
+  const store::StoreStats stats = store_->stats();
+  if (stats.unmerged_scan_bytes > options_.max_unmerged_scan_bytes)
+    return {Code::kResourceExhausted, "etcdserver: too many long keys: try again when their tables have been merged"};
+  if (stats.bound_bytes < options_.max_bound_bytes) return {};
   return {Code::kResourceExhausted,
           "etcdserver: too many long keys: try again after a defragmentation, or raise --memory-budget"};
 }

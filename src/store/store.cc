@@ -192,6 +192,7 @@ class RocksStore final : public Store, public Batch::Listener {
     stats.keys = static_cast<uint64_t>(now->counts.total());
     stats.headroom_bytes = database.headroom_bytes();
     stats.bound_bytes = database.bound_bytes();
+    stats.unmerged_scan_bytes = database.unmerged_scan_bytes();
     const uint64_t flushing = database.flushing_bytes();  // first: a flush may end meanwhile
     const Database::Sizes sizes = database.sizes();
     stats.bytes_in_tables = sizes.in_tables;

@@ -146,6 +146,9 @@ struct StoreStats {
   uint64_t headroom_bytes = 0;
   // The first and the last key of each table. RocksDB keeps them in memory, about twice, and outside its caches.
   uint64_t bound_bytes = 0;
+  // Long keys can make blocks of megabytes. Each scan holds one of every table that waits for a merge, and so does
+  // that merge. This is their sum, while the merge is due or runs.
+  uint64_t unmerged_scan_bytes = 0;
 };
 
 // Notified of commits.
@@ -179,8 +182,8 @@ class RangeCursor {
   // last piece has header.revision, `more` and `count`; then the cursor is done().
   virtual Status next(int64_t max_keys, size_t max_bytes, etcdserverpb::RangeResponse* piece) = 0;
   virtual bool done() const = 0;
-  // next() calls `may_go_on` now and then, and fails if it returns false. It is told the bytes of a sorted piece so
-  // far, which `max_bytes` does not limit, and otherwise 0.
+  // next() calls `may_go_on` now and then, and fails if it returns false. It is told the bytes that `max_bytes` does
+  // not limit: those of a sorted piece so far, and half of AnswerRoom::held(), since it counts its encoding too.
   virtual void ask_while_reading(std::function<bool(size_t bytes)> may_go_on) = 0;
 };
 

@@ -10,6 +10,7 @@
 
 #include "base/system/network.h"
 #include "fixture.h"
+#include "server/auth/auth_room.h"
 #include "server/auth/basic_logins.h"
 #include "server/auth/known_logins.h"
 #include "server/auth/login_limit.h"
@@ -712,6 +713,16 @@ TEST(LoginLimit, It_forgets_and_does_not_grow) {
   EXPECT_FALSE(limit.may_try("alice", "10.0.0.1:9", 0).ok());
   for (size_t i = 0; i < LoginLimit::kMaxPairs; ++i) limit.failed("user " + std::to_string(i), "10.0.0.2:1", 1, 1);
   EXPECT_TRUE(limit.may_try("alice", "10.0.0.1:9", 1).ok());
+}
+
+TEST(AuthRoom, A_change_of_what_is_present_is_never_refused_but_keeps_its_room) {
+  const store::AuthState empty;
+  AuthRoom room(1000);
+  auto again = room.claim(empty, {.bytes = 2000, .is_present = true});
+  ASSERT_TRUE(again.ok());
+  EXPECT_FALSE(room.claim(empty, {.bytes = 1, .is_present = false}).ok());
+  again->reset();
+  EXPECT_TRUE(room.claim(empty, {.bytes = 1, .is_present = false}).ok());
 }
 
 }  // namespace

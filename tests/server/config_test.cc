@@ -149,6 +149,13 @@ TEST(Config, Everything_that_is_wrong_is_reported_at_once) {
   EXPECT_EQ(std::count(errors.begin(), errors.end(), '\n'), 10) << errors;
 }
 
+TEST(Config, Warns_of_requests_that_are_too_large_for_the_budget) {
+  const auto warnings = [](const char* budget) { return parse_args({"--max-request-bytes=10MiB", budget})->warnings; };
+  EXPECT_EQ(warnings("--memory-budget=256MiB").size(), 1u);
+  EXPECT_TRUE(warnings("--memory-budget=512MiB").empty());
+  EXPECT_TRUE(warnings("--memory-budget=0").empty());
+}
+
 TEST(Config, Settings_of_compactions_and_traces_are_etcds) {
   const auto parsed = parse_args({"--experimental-compaction-batch-limit=1000", "--compaction-sleep-interval=10ms",
                                   "--compact-hash-check-enabled", "--socket-reuse-port",

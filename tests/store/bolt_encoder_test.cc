@@ -208,5 +208,22 @@ TEST_F(BoltDamageTest, A_database_inside_a_backup_of_kvd_does_not_count) {
   EXPECT_FALSE(BoltFile::is_one(path_)) << "it may be a backup whose magic is damaged";
 }
 
+// The plan has an entry for each leaf. A leaf with one of these rows is a tenth padding, so the size tells how many.
+TEST(BoltEncoder, The_leaves_of_a_large_bucket_hold_many_large_rows) {
+  static constexpr size_t kRows = 150'000, kValueBytes = 33'000;
+  class LargeRows final : public BoltRows {
+    Status rewind() override { return given_ = 0, Status(); }
+    Result<bool> next(std::string* key, std::string* value) override {
+      *key = number(given_);
+      value->resize(kValueBytes);
+      return given_++ < kRows;
+    }
+    size_t given_ = 0;
+  };
+  std::vector<BoltBucket> buckets;
+  buckets.push_back({"key", std::make_unique<LargeRows>()});
+  EXPECT_LT(BoltEncoder::open(std::move(buckets)).value()->size_bytes(), kRows * kValueBytes / 100 * 104);
+}
+
 }  // namespace
 }  // namespace kv::store

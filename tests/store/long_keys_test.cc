@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "database_in_tests.h"
+#include "harness/eventually.h"
 #include "store/files/database.h"
 #include "store/files/row_iterator.h"
 #include "store/mvcc/counts.h"
@@ -110,6 +111,33 @@ TEST(LongValuesInHistory, Bring_the_checkpoint_of_counts_forward_so_that_a_start
   store.close();
   std::string mark;
   EXPECT_TRUE(Database::open_for_reading(store.path()).value()->get_meta(kMetaCounts, &mark).value());
+}
+
+TEST(LongKeysInBlocks, A_scan_asks_for_room_for_a_block_of_each_table) {
+  StoreOptions options;
+  options.saves_memory = true;
+  TempStore store(options);
+  const auto scan = [&](AnswerRoom room) {
+    etcdserverpb::RangeResponse response;
+    EXPECT_TRUE(store->range(range_request("a", "b"), &response, &room).ok());
+    return room;
+  };
+  const auto add_table = [&](const std::string& prefix, int number) {
+    for (int i = 0; i < 20; ++i) store.put(prefix + std::to_string(100 + 10 * i + number) + prefix, "");
+    ASSERT_TRUE(store->flush().ok());
+  };
+  add_table(std::string(2000, 'k'), 0);
+  EXPECT_FALSE(scan(AnswerRoom::brief()).full());
+  constexpr int kTables = 4;  // with one block of 2 MB each
+  for (int number = 0; number < kTables; ++number) add_table(std::string(70'000, 'k'), number);
+  store.reopen();
+  EXPECT_TRUE(scan(AnswerRoom::brief()).full());
+  EXPECT_TRUE(scan(AnswerRoom(1 << 20, [] { return false; })).full());
+  const size_t held = scan(AnswerRoom()).held();
+  EXPECT_GT(held, kTables * 1'000'000u);
+  std::atomic<bool> cancel = false;
+  ASSERT_TRUE(store->defragment(cancel).ok());
+  EXPECT_TRUE(harness::eventually([&] { return scan(AnswerRoom()).held() < held; }));
 }
 
 TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {

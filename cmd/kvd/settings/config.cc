@@ -546,6 +546,11 @@ class Settings {
     config_.memory_bytes = divided.total_bytes;
     config_.has_memory_budget = flags_.memory_budget != 0;
     config_.memory_limit_bytes = kv::embed::memory_limit(config_.has_memory_budget ? config_.memory_bytes : 0, machine);
+    const size_t needed = flags_.max_request_bytes * kv::embed::MemoryPlan::kBudgetPerRequestByte;
+    if (config_.has_memory_budget && flags_.memory_budget < needed) {
+      warnings_.push_back("values of --max-request-bytes can take kvd past --memory-budget: they need " +
+                          std::to_string((needed >> 20) + 1) + " MiB");
+    }
     if (config_.memory_bytes > machine) {
       warnings_.push_back("the memory budget is " + std::to_string(config_.memory_bytes >> 20) +
                           " MiB, but this machine or container has only " + std::to_string(machine >> 20) +

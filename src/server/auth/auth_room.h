@@ -8,6 +8,7 @@
 #include <memory>
 
 #include "base/status.h"
+#include "store/auth/auth_size.h"
 #include "store/auth/auth_state.h"
 
 namespace kv::server {
@@ -20,8 +21,9 @@ class AuthRoom {
 
   explicit AuthRoom(size_t max_bytes) : max_bytes_(max_bytes) {}
 
-  // ResourceExhausted if `state` can't grow by `bytes` (store/auth/auth_size.h), beside the changes under way.
-  Result<Claim> claim(const store::AuthState& state, size_t bytes);
+  // ResourceExhausted if `state` can't grow by that much, beside the changes under way. A change of what is present
+  // is never refused. But it keeps its room, because that may be deleted before the change is applied.
+  Result<Claim> claim(const store::AuthState& state, store::AuthGrowth growth);
 
  private:
   const size_t max_bytes_;

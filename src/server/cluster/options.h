@@ -61,6 +61,7 @@ struct MemberOptions {
   size_t max_request_bytes = 1536 * 1024;  // one proposal, encoded
   size_t max_key_bytes = SIZE_MAX;         // of a key that a client writes, root included
   size_t max_bound_bytes = SIZE_MAX;       // no further long key is accepted beyond it: see StoreStats::bound_bytes
+  size_t max_unmerged_scan_bytes = SIZE_MAX;  // likewise
   size_t max_auth_bytes = SIZE_MAX;        // of the memory of all users and roles
   // ... and that a user without the root role writes. A block of a table may have 32 times the size of its keys
   // (store/files/block_policy.h), and every read near those keys pays for the whole block.

@@ -117,7 +117,7 @@ void Backups::work() {
       MemoryBrake::global().wait();
       if (!stream->bytes) {
         if (Status status = begin(*stream); !status.ok()) {
-          log_warning("backup failed", {{"error", status.text()}});
+          if (status.code() != Code::kCanceled) log_warning("backup failed", {{"error", status.text()}});
           stream->sink->finish(std::move(status));
           end(stream);
           continue;
@@ -142,7 +142,7 @@ Status Backups::open(Stream& stream, const store::BackupInfo& info) {
   };
   return std::find(metadata.begin(), metadata.end(), own) != metadata.end()
              ? take(encode_backup(stream.directory, info))
-             : take(open_etcd_backup(stream.directory));
+             : take(open_etcd_backup(stream.directory, [call = stream.call] { return call->cancelled(); }));
 }
 
 Status Backups::begin(Stream& stream) {
@@ -168,7 +168,8 @@ bool Backups::send(Stream& stream) {
   response.set_version(options_.storage_version);
   do {
     if (Status status = stream.bytes->read(options_.blob_bytes, response.mutable_blob()); !status.ok()) {
-      log_error("backup failed: can't read the state", {{"error", status.text()}});
+      if (status.code() != Code::kCanceled)
+        log_error("backup failed: can't read the state", {{"error", status.text()}});
       stream.sink->finish(std::move(status));
       return false;
     }

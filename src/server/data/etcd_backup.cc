@@ -29,13 +29,15 @@ std::string revision_bytes(store::Rev rev) {
 // The bucket `key`.
 class History final : public BoltRows {
  public:
-  explicit History(std::shared_ptr<StateReader> state) : state_(std::move(state)) {}
+  History(std::shared_ptr<StateReader> state, std::function<bool()> is_cancelled)
+      : state_(std::move(state)), is_cancelled_(std::move(is_cancelled)) {}
 
   Status rewind() override {
     state_->rewind();
     return {};
   }
   Result<bool> next(std::string* key, std::string* value) override {
+    if (is_cancelled_ && is_cancelled_()) return Status(Code::kCanceled, "backup: its client has left");
     store::Change change;
     const Result<bool> found = state_->next(&change);
     if (!found.ok() || !*found) return found;
@@ -72,6 +74,7 @@ class History final : public BoltRows {
   }
 
   const std::shared_ptr<StateReader> state_;
+  const std::function<bool()> is_cancelled_;
   mvccpb::KeyValue kv_;
 };
 
@@ -152,7 +155,8 @@ AuthRows auth_rows(const store::AuthState& auth) {
 
 }  // namespace
 
-Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& directory) {
+Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& directory,
+                                                             std::function<bool()> is_cancelled) {
   auto opened = StateReader::open(directory);
   if (!opened.ok()) return opened.status();
   const std::shared_ptr<StateReader> state = *std::move(opened);
@@ -168,7 +172,7 @@ Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& 
   add("authRoles", std::move(users.roles));
   add("authUsers", std::move(users.users));
   add("cluster", {});
-  buckets.push_back({"key", std::make_unique<History>(state)});
+  buckets.push_back({"key", std::make_unique<History>(state, std::move(is_cancelled))});
   buckets.push_back({kOwnBucket, std::make_unique<NodeRows>(state)});
   buckets.push_back({"lease", std::make_unique<LeaseRows>(state)});
   add("members", {});

@@ -3,6 +3,7 @@
 // new ones. What only kvd has, the directories of /v2/keys, is in a separate bucket, which etcd ignores.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -17,7 +18,8 @@ inline constexpr const char* kOwnBucket = "kvd";
 inline bool is_in_own_bucket(std::string_view record) { return record.starts_with("rest/"); }
 
 // A backup of the state in `directory`. No member may serve that state, and it must not change until the last byte has
-// been read. Reads all of it.
-Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& directory);
+// been read. Reads all of it. This call and later reads fail with Canceled once `is_cancelled`, if set, returns true.
+Result<std::unique_ptr<store::BackupBytes>> open_etcd_backup(const std::string& directory,
+                                                             std::function<bool()> is_cancelled = {});
 
 }  // namespace kv::server

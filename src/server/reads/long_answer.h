@@ -23,6 +23,15 @@ inline bool may_encode(size_t bytes, const MemoryBudget* budget, const DrawnMemo
          budget->used() < own.held() + bytes / 4;
 }
 
+// Draws what a read holds beside its answer (AnswerRoom::hold()), once. A read that holds more than half of the budget
+// counts as just over half. So it runs alone, but it runs.
+inline bool draw_blocks(size_t bytes, const MemoryBudget* budget, DrawnMemory& blocks) {
+  if (bytes == 0 || budget == nullptr || blocks.held() > 0) return true;
+  const bool others_hold_little = budget->used() < std::min(bytes, budget->max()) / 2;
+  return (others_hold_little || MemoryBrake::global().unclaimed_bytes() >= bytes) &&
+         blocks.resize(std::min(bytes, budget->max() / 2 + 1));
+}
+
 // What make_long_answer() remembers between its tries.
 struct EarlierTries {
   int64_t give_up_ms = 0;  // 0: there were none
@@ -57,6 +66,7 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       MemoryBudget* const budget = call->memory;
       const ClientRecord* const client = call->client.get();
       DrawnMemory memory(budget, call->client, DrawnMemory::Use::kPassing);
+      DrawnMemory blocks(budget, call->client, DrawnMemory::Use::kPassing);
       MemoryBrake::Claim encoding(MemoryBrake::global());
       const size_t most =
           modest && budget != nullptr && budget->is_short_for(client) ? budget->share(SIZE_MAX, client) : SIZE_MAX;
@@ -78,7 +88,8 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
         if (room.used() == 0) reserved = 0;  // see AnswerRoom::give_back()
         holds_disk = threads.holds_disk(reading);
-        return !holds_disk && draw(std::max(room.used(), reserved));
+        drawn = draw_blocks(room.held(), budget, blocks);
+        return !holds_disk && drawn && draw(std::max(room.used(), reserved));
       });
       if ((reserved == 0 || draw(reserved)) && attempt(&room, done)) return;
       call->answer_has_memory = false;

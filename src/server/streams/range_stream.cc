@@ -45,6 +45,7 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
     }
     if (piece->has_header()) options_.fill(piece->mutable_header());
     const bool done = cursor_->done();
+    if (!done) draw_for_piece(0);
     // The cursor keeps the last key as its place. A short one is part of what every call takes.
     const size_t place_bytes = done || piece->kvs().empty() ? 0 : piece->kvs().rbegin()->key().size();
     if (!memory_.resize(place_bytes > kShortKeyBytes ? place_bytes : 0)) {
@@ -95,7 +96,7 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   const RangeStreamOptions options_;
   std::shared_ptr<Sink<RangeStreamResponse>> sink_;
   DrawnMemory memory_;
-  DrawnMemory piece_memory_;  // of a sorted piece
+  DrawnMemory piece_memory_;          // of a sorted piece, or of blocks of long keys
   std::optional<Stopwatch> reading_;  // of the current piece
   Status refusal_;                    // why the cursor was told to stop
   int64_t keys_ = kFirstKeys;

@@ -42,24 +42,24 @@ size_t size_of(const AuthState& state) {
   return bytes;
 }
 
-size_t growth_by(const etcdserverpb::AuthUserAddRequest& request, const AuthState& state) {
-  return state.user(request.name()) != nullptr ? 0 : size_of_entry(request.name());
+AuthGrowth growth_by(const etcdserverpb::AuthUserAddRequest& request, const AuthState& state) {
+  return {size_of_entry(request.name()), state.user(request.name()) != nullptr};
 }
 
-size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request, const AuthState& state) {
+AuthGrowth growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request, const AuthState& state) {
   const AuthUser* const user = state.user(request.user());
-  return user != nullptr && std::ranges::binary_search(user->roles, request.role()) ? 0 : size_of_grant(request.role());
+  return {size_of_grant(request.role()), user != nullptr && std::ranges::binary_search(user->roles, request.role())};
 }
 
-size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request, const AuthState& state) {
-  return state.role(request.name()) != nullptr ? 0 : size_of_entry(request.name());
+AuthGrowth growth_by(const etcdserverpb::AuthRoleAddRequest& request, const AuthState& state) {
+  return {size_of_entry(request.name()), state.role(request.name()) != nullptr};
 }
 
-size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request, const AuthState& state) {
+AuthGrowth growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request, const AuthState& state) {
   const authpb::Permission& wanted = request.perm();
   const AuthRole* const role = state.role(request.name());
-  if (role != nullptr && std::ranges::binary_search(role->permissions, place_of(wanted), {}, place_of)) return 0;
-  return size_in_role(wanted) + size_in_keys(wanted);
+  return {size_in_role(wanted) + size_in_keys(wanted),
+          role != nullptr && std::ranges::binary_search(role->permissions, place_of(wanted), {}, place_of)};
 }
 
 }  // namespace kv::store

@@ -14,10 +14,13 @@ size_t size_of_keys(const AuthRole& role);
 // keeps the result.
 size_t size_of(const AuthState& state);
 
-// 0 if `state` has that user, role or permission already.
-size_t growth_by(const etcdserverpb::AuthUserAddRequest& request, const AuthState& state);
-size_t growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request, const AuthState& state);
-size_t growth_by(const etcdserverpb::AuthRoleAddRequest& request, const AuthState& state);
-size_t growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request, const AuthState& state);
+struct AuthGrowth {
+  size_t bytes;
+  bool is_present;  // `state` has that user, role or permission. It may be gone when the change is applied.
+};
+AuthGrowth growth_by(const etcdserverpb::AuthUserAddRequest& request, const AuthState& state);
+AuthGrowth growth_by(const etcdserverpb::AuthUserGrantRoleRequest& request, const AuthState& state);
+AuthGrowth growth_by(const etcdserverpb::AuthRoleAddRequest& request, const AuthState& state);
+AuthGrowth growth_by(const etcdserverpb::AuthRoleGrantPermissionRequest& request, const AuthState& state);
 
 }  // namespace kv::store

@@ -17,6 +17,8 @@ constexpr uint32_t kPageBytes = 4096;
 constexpr size_t kLeafBytes = 64 << 10;
 // The plan keeps the first key of each leaf. So a leaf that begins with a long key is larger still.
 constexpr size_t kLeafBytesPerKeyByte = 1024;
+// And leaves grow with their bucket, from 512 MiB on. The plan of 16 GiB then has under 80,000 of them.
+constexpr size_t kBucketBytesPerLeafByte = 8192;
 constexpr size_t kLargestLeafBytes = 4 << 20;
 constexpr uint16_t kElementsMax = 0xFFFE;
 constexpr uint64_t kFreelistPage = 2;
@@ -127,6 +129,7 @@ Status BoltEncoder::plan() {
 
 Status BoltEncoder::plan_leaves(BoltRows& rows, std::vector<Page>* leaves) {
   KV_RETURN_IF_ERROR(rows.rewind());
+  const uint64_t first_page = next_page_;
   Page page{.id = next_page_};
   size_t bytes = kPageHeaderBytes;
   const auto end_page = [&] {
@@ -140,7 +143,9 @@ Status BoltEncoder::plan_leaves(BoltRows& rows, std::vector<Page>* leaves) {
     if (!found.ok()) return found.status();
     if (!*found) break;
     const size_t more = kElementBytes + key.size() + value.size();
-    const size_t room = std::clamp(page.first_key.size() * kLeafBytesPerKeyByte, kLeafBytes, kLargestLeafBytes);
+    const size_t by_bucket = (next_page_ - first_page) * kPageBytes / kBucketBytesPerLeafByte;
+    const size_t room =
+        std::clamp(std::max(page.first_key.size() * kLeafBytesPerKeyByte, by_bucket), kLeafBytes, kLargestLeafBytes);
     if (page.elements > 0 && (bytes + more > room || page.elements == kElementsMax)) {
       end_page();
       page = {.id = next_page_};

@@ -282,6 +282,9 @@ uint64_t Database::headroom_bytes() const {
 
 uint64_t Database::bound_bytes() const { return table_sizes_->bound_bytes(); }
 
+uint64_t Database::scan_bytes() const { return block_copies_ * table_sizes_->scan_bytes(); }
+uint64_t Database::unmerged_scan_bytes() const { return block_copies_ * table_sizes_->unmerged_scan_bytes(); }
+
 uint64_t Database::live_bytes() const {
   uint64_t bytes = unflushed_bytes();
   for (auto* family : handles_) bytes += property(family, "rocksdb.live-sst-files-size");
@@ -341,7 +344,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   head.compression = rocksdb::kNoCompression;
   head.memtable_factory = tree_memtables();
   // Each flush covers the whole key space, so merging it rewrites the whole next level.
-  head.level0_file_num_compaction_trigger = 8;
+  head.level0_file_num_compaction_trigger = kHeadTablesPerMerge;
   rocksdb::ColumnFamilyOptions history = plain;
   // History is written in ascending order: each insert finds its place beside the one before.
   history.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewFixedPrefixTransform(1));
@@ -414,6 +417,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
   database->least_free_bytes_ = options.least_free_bytes;
   database->shared_tables_ = options.shared_tables;
+  database->block_copies_ = options.saves_memory ? 1 : 2;
   database->has_quota_ = options.has_quota;
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;

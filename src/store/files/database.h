@@ -130,6 +130,9 @@ class Database {
   // See StoreStats.
   uint64_t headroom_bytes() const;
   uint64_t bound_bytes() const;
+  uint64_t unmerged_scan_bytes() const;
+  // The memory that a scan of head may hold because of long keys. Usually 0.
+  uint64_t scan_bytes() const;
   // What the current tables and the memtables take.
   uint64_t live_bytes() const;
   // What is left of the disk once the memtables are written.
@@ -201,6 +204,7 @@ class Database {
   mutable std::atomic<bool> is_defragmenting_{false};
   uint64_t least_free_bytes_ = 0;
   bool has_quota_ = false;
+  uint64_t block_copies_ = 1;  // that an iterator holds: the second is in its buffer for reading ahead
   uint64_t write_buffer_bytes_ = 0;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began

@@ -11,6 +11,8 @@ namespace kv::store {
 namespace {
 
 constexpr const char* kBoundsProperty = "kvd.bound_bytes";
+constexpr const char* kScanProperty = "kvd.scan_bytes";
+constexpr const char* kHead = "head";
 
 class BoundCollector final : public rocksdb::TablePropertiesCollector {
  public:
@@ -21,7 +23,12 @@ class BoundCollector final : public rocksdb::TablePropertiesCollector {
     if (type == rocksdb::kEntryRangeDeletion) return {};  // those come after all rows
     last_bytes_ = key.size();
     if (first_bytes_ == 0) first_bytes_ = key.size();
+    longest_key_ = std::max(longest_key_, key.size());
     return {};
+  }
+
+  void BlockAdd(uint64_t uncompressed_bytes, uint64_t, uint64_t) override {
+    largest_block_ = std::max(largest_block_, uncompressed_bytes);
   }
 
   rocksdb::Status Finish(rocksdb::UserCollectedProperties* properties) override {
@@ -30,12 +37,16 @@ class BoundCollector final : public rocksdb::TablePropertiesCollector {
   }
 
   rocksdb::UserCollectedProperties GetReadableProperties() const override {
-    return {{kBoundsProperty, std::to_string(first_bytes_ + last_bytes_)}};
+    // An iterator has a copy of its key, in a buffer that grows by doubling.
+    const uint64_t scan_bytes = longest_key_ > kUsualKeyBytes ? largest_block_ + 2 * longest_key_ : 0;
+    return {{kBoundsProperty, std::to_string(first_bytes_ + last_bytes_)}, {kScanProperty, std::to_string(scan_bytes)}};
   }
 
  private:
   size_t first_bytes_ = 0;
   size_t last_bytes_ = 0;
+  size_t longest_key_ = 0;
+  uint64_t largest_block_ = 0;
 };
 
 class BoundCollectors final : public rocksdb::TablePropertiesCollectorFactory {
@@ -45,10 +56,12 @@ class BoundCollectors final : public rocksdb::TablePropertiesCollectorFactory {
 };
 
 // 0 for a table of an older version.
-uint64_t bound_bytes_of(const rocksdb::TableProperties& table) {
-  const auto found = table.user_collected_properties.find(kBoundsProperty);
+uint64_t number_of(const rocksdb::TableProperties& table, const char* property) {
+  const auto found = table.user_collected_properties.find(property);
   return found == table.user_collected_properties.end() ? 0 : std::strtoull(found->second.c_str(), nullptr, 10);
 }
+
+std::string name_of(const std::string& path) { return std::filesystem::path(path).filename(); }
 
 }  // namespace
 
@@ -60,28 +73,36 @@ void TableSizes::load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
   const std::lock_guard lock(mutex_);
   rocksdb::TablePropertiesCollection tables;
   db.GetPropertiesOfAllTables(family, &tables).PermitUncheckedError();  // damage is reported by reads
-  for (const auto& [path, table] : tables) set(path, table.get());
+  rocksdb::ColumnFamilyMetaData layout;
+  db.GetColumnFamilyMetaData(family, &layout);
+  std::map<std::string, int> levels;
+  for (const auto& level : layout.levels)
+    for (const auto& file : level.files) levels[name_of(file.name)] = level.level;
+  for (const auto& [path, table] : tables) set(path, table.get(), levels[name_of(path)]);
+  weigh_scans();
 }
 
 void TableSizes::OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) {
   const std::lock_guard lock(mutex_);
-  set(flush.file_path, &flush.table_properties);
+  set(flush.file_path, &flush.table_properties, /*level=*/0);
+  weigh_scans();
 }
 
 void TableSizes::OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo& merge) {
   if (!merge.status.ok()) return;
   const std::lock_guard lock(mutex_);
-  for (const std::string& path : merge.input_files) set(path, nullptr);
+  for (const std::string& path : merge.input_files) set(path, nullptr, 0);
   for (const std::string& path : merge.output_files) {
     if (const auto table = merge.table_properties.find(path); table != merge.table_properties.end())
-      set(path, table->second.get());
+      set(path, table->second.get(), merge.output_level);
   }
+  weigh_scans();
 }
 
 TableSizes::Growth TableSizes::growth() const {
   constexpr uint64_t kAroundTombstone = 32;  // its record twice, and entries in indexes and filters
   const std::lock_guard lock(mutex_);
-  const Sizes head = of("head"), meta = of("meta");
+  const Sizes head = of(kHead), meta = of("meta");
   return {.by_deleting_keys = 2 * head.keys + kAroundTombstone * head.rows + of("lease").keys,
           .by_deleting_directories = 2 * meta.keys + meta.values};
 }
@@ -98,9 +119,29 @@ uint64_t TableSizes::bound_bytes() const {
   return bytes;
 }
 
-void TableSizes::set(const std::string& path, const rocksdb::TableProperties* table) {
+// Each table of level 0 is a sorted run, and so is each further level.
+void TableSizes::weigh_scans() {
+  uint64_t of_new = 0;
+  int new_tables = 0;
+  std::map<int, uint64_t> of_level;
+  for (const auto& [name, table] : tables_) {
+    if (table.scan_bytes == 0) continue;
+    if (table.level > 0) {
+      of_level[table.level] = std::max(of_level[table.level], table.scan_bytes);
+    } else {
+      of_new += table.scan_bytes;
+      ++new_tables;
+    }
+  }
+  uint64_t all = of_new;
+  for (const auto& [level, bytes] : of_level) all += bytes;
+  scan_bytes_ = all;
+  unmerged_scan_bytes_ = new_tables >= kHeadTablesPerMerge ? of_new : 0;
+}
+
+void TableSizes::set(const std::string& path, const rocksdb::TableProperties* table, int level) {
   constexpr std::array kFields = {&Sizes::rows, &Sizes::keys, &Sizes::values, &Sizes::overcompressed, &Sizes::bounds};
-  const std::string name = std::filesystem::path(path).filename();
+  const std::string name = name_of(path);
   if (const auto old = tables_.extract(name)) {
     for (const auto field : kFields) families_[old.mapped().family].*field -= old.mapped().sizes.*field;
   }
@@ -110,8 +151,11 @@ void TableSizes::set(const std::string& path, const rocksdb::TableProperties* ta
                     .keys = table->raw_key_size,
                     .values = table->raw_value_size,
                     .overcompressed = least - std::min(least, table->data_size),
-                    .bounds = bound_bytes_of(*table)};
-  tables_[name] = {table->column_family_name, sizes};
+                    .bounds = number_of(*table, kBoundsProperty)};
+  tables_[name] = {.family = table->column_family_name,
+                   .sizes = sizes,
+                   .level = level,
+                   .scan_bytes = table->column_family_name == kHead ? number_of(*table, kScanProperty) : 0};
   for (const auto field : kFields) families_[table->column_family_name].*field += sizes.*field;
 }
 

@@ -5,6 +5,7 @@
 #include <rocksdb/listener.h>
 #include <rocksdb/table_properties.h>
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -12,6 +13,9 @@
 #include <string>
 
 namespace kv::store {
+
+// Level 0 of head is merged when it has this many tables.
+inline constexpr int kHeadTablesPerMerge = 8;
 
 // Any thread. All sizes are bytes.
 class TableSizes final : public rocksdb::EventListener {
@@ -23,7 +27,7 @@ class TableSizes final : public rocksdb::EventListener {
     uint64_t by_deleting_directories = 0;
   };
 
-  // Each family needs this for bound_bytes().
+  // Each family needs this for bound_bytes() and scan_bytes().
   static std::shared_ptr<rocksdb::TablePropertiesCollectorFactory> bound_collectors();
 
   // Call it once for each family, when the database is open.
@@ -36,6 +40,10 @@ class TableSizes final : public rocksdb::EventListener {
   uint64_t overcompressed(const std::string& family) const;
   // See StoreStats.
   uint64_t bound_bytes() const;
+  // What a scan of head holds because of long keys: a block of each sorted run. It costs one atomic load.
+  uint64_t scan_bytes() const { return scan_bytes_; }
+  // The part of it that the next merge of level 0 will end. 0 unless that merge is due.
+  uint64_t unmerged_scan_bytes() const { return unmerged_scan_bytes_; }
 
  private:
   struct Sizes {
@@ -48,12 +56,17 @@ class TableSizes final : public rocksdb::EventListener {
   struct Table {
     std::string family;
     Sizes sizes;
+    int level = 0;
+    uint64_t scan_bytes = 0;
   };
 
-  // Both with the mutex held. `table`: null if it is gone.
-  void set(const std::string& path, const rocksdb::TableProperties* table);
+  // All with the mutex held. `table`: null if it is gone.
+  void set(const std::string& path, const rocksdb::TableProperties* table, int level);
+  void weigh_scans();
   Sizes of(const std::string& family) const;
 
+  std::atomic<uint64_t> scan_bytes_{0};
+  std::atomic<uint64_t> unmerged_scan_bytes_{0};
   mutable std::mutex mutex_;             // guards all below
   std::map<std::string, Table> tables_;  // by file name
   std::map<std::string, Sizes> families_;

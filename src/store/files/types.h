@@ -36,6 +36,9 @@ struct Lease {
   uint64_t grant = 0;       // counts the grants of the store: tells a lease from an earlier one of the same id
 };
 
+// Longer keys make blocks of tables large, and have limits of their own.
+inline constexpr size_t kUsualKeyBytes = 4 << 10;
+
 struct StoreOptions {
   std::string path;
   // For the copy of a stopped state: that state's directory. An empty table in the copy, or in its checkpoints, stands

@@ -80,6 +80,15 @@ class AnswerRoom {
     looks_unasked_ += bytes / kBytesPerLook;  // keys can be long too
     return !full_;
   }
+  // Asks for memory that the read takes beside its answer, for as long as it lasts. Of several calls the largest
+  // counts. False when there is no room.
+  bool hold(size_t bytes) {
+    if (bytes <= std::max(held_, kFreeToHoldBytes) || full_) return !full_;
+    held_ = bytes;
+    full_ = is_brief_ || (wanted_ && !wanted_());
+    return !full_;
+  }
+  size_t held() const { return held_; }
   // Nothing that is read from now on is added to the answer.
   void close() { full_ = true; }
   // The reader counts the answer's memory itself from now on.
@@ -98,12 +107,15 @@ class AnswerRoom {
   static constexpr size_t kMaxCommandLooks = 4 << 20;  // some seconds
   static constexpr size_t kBytesPerLook = 1024;        // reading them takes about as long as the step to the next key
 
+  static constexpr size_t kFreeToHoldBytes = 2 << 20;  // as much as any read may take for one value
+
   static constexpr size_t kReadsUnasked = 2;
   static constexpr size_t kReadsBetweenQuestions = 16;
   static constexpr std::chrono::milliseconds kBriefReads{2};
 
   size_t max_bytes_ = SIZE_MAX;
   size_t used_ = 0;
+  size_t held_ = 0;
   size_t looks_left_ = SIZE_MAX;
   size_t looks_unasked_ = 0;
   size_t reads_ = 0;

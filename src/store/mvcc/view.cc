@@ -160,6 +160,7 @@ Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values,
 Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) {
   KV_CHECK(snapshot() != nullptr, "a scan needs a snapshot");
   if (history_) history_->release_memtables();
+  if (room_ != nullptr && !room_->hold(database_.scan_bytes())) return {};
   HeadIterator it(database_, snapshot(), range, reverse, room_);
   for (; it.valid(); it.next()) {
     Record record;
