@@ -147,11 +147,14 @@ void LocalMember::range_stream(CallPtr call, std::unique_ptr<RangeRequest> reque
                      {.piece_bytes = options_.max_request_bytes,
                       .fill = [this](ResponseHeader* header) { fill(header); },
                       .run =
-                          [this](const CallPtr& reader, absl::AnyInvocable<void()> step) {
+                          [this](const CallPtr& reader, absl::AnyInvocable<void()> step, int64_t delay_ms) {
                             // Dropped when the member stops: the stream ends with its client's connection.
-                            long_reads_.add(reader, [step = std::move(step)](const Status& turn) mutable {
-                              if (turn.ok()) step();
-                            });
+                            long_reads_.add(
+                                reader,
+                                [step = std::move(step)](const Status& turn) mutable {
+                                  if (turn.ok()) step();
+                                },
+                                delay_ms);
                           },
                       .holds_disk = [this](const Stopwatch& reading) { return long_reads_.holds_disk(reading); }},
                      std::move(sink));

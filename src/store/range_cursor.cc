@@ -24,6 +24,7 @@ class RevisionCursor final : public RangeCursor {
         left_(request_.limit() > 0 ? request_.limit() : INT64_MAX) {}
 
   bool done() const override { return done_; }
+  size_t scan_bytes() const override { return range_.single ? 0 : state_()->database->scan_bytes(); }
   void ask_while_reading(std::function<bool(size_t)> may_go_on) override { may_go_on_ = std::move(may_go_on); }
 
   Status next(int64_t max_keys, size_t max_bytes, RangeResponse* piece) override {
@@ -32,15 +33,13 @@ class RevisionCursor final : public RangeCursor {
     CommittedView view = state->view(/*with_snapshot=*/true);
     if (request_.revision() < view.compact_revision()) return compacted_error();
     // A piece may pass any number of keys that it does not return.
-    AnswerRoom looks(SIZE_MAX, [&] { return may_go_on(looks); });
+    AnswerRoom looks(SIZE_MAX, [this] { return !may_go_on_ || may_go_on_(0); });
     view.count_looks(&looks);
     const Status status = read(view, max_keys, max_bytes, piece);
     return looks.full() ? Status(Code::kCanceled, "state: the range was given up") : status;
   }
 
  private:
-  bool may_go_on(const AnswerRoom& room) const { return !may_go_on_ || may_go_on_(room.used() + room.held() / 2); }
-
   Status read(CommittedView& view, int64_t max_keys, size_t max_bytes, RangeResponse* piece) {
     if (range_.single || request_.count_only()) {
       done_ = true;
@@ -82,7 +81,7 @@ class RevisionCursor final : public RangeCursor {
   // Sorting needs all keys at once, so there is one piece: the answer of Range.
   Status sorted(CommittedView& view, RangeResponse* piece) {
     done_ = true;
-    AnswerRoom room(16 << 20, [&] { return may_go_on(room); });
+    AnswerRoom room(16 << 20, [&] { return !may_go_on_ || may_go_on_(room.used()); });
     view.count_looks(&room);
     KV_RETURN_IF_ERROR(answer_range(view, opened_at_, view.compact_revision(), request_, room, piece));
     if (!room.full()) return {};

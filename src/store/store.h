@@ -182,8 +182,10 @@ class RangeCursor {
   // last piece has header.revision, `more` and `count`; then the cursor is done().
   virtual Status next(int64_t max_keys, size_t max_bytes, etcdserverpb::RangeResponse* piece) = 0;
   virtual bool done() const = 0;
-  // next() calls `may_go_on` now and then, and fails if it returns false. It is told the bytes that `max_bytes` does
-  // not limit: those of a sorted piece so far, and half of AnswerRoom::held(), since it counts its encoding too.
+  // What next() may hold inside RocksDB, as of now: see AnswerRoom::hold().
+  virtual size_t scan_bytes() const = 0;
+  // next() calls `may_go_on` now and then, and fails if it returns false. It is told the bytes of a sorted piece so
+  // far, which `max_bytes` does not limit, and otherwise 0.
   virtual void ask_while_reading(std::function<bool(size_t bytes)> may_go_on) = 0;
 };
 

@@ -7,6 +7,8 @@
 #include <deque>
 #include <vector>
 
+#include "server/reads/held_blocks.h"
+
 namespace kv::server {
 namespace {
 
@@ -71,7 +73,10 @@ class FakeCursor final : public store::RangeCursor {
     return {};
   }
   bool done() const override { return left_ == 0; }
+  size_t scan_bytes() const override { return blocks_bytes; }
   void ask_while_reading(std::function<bool(size_t)>) override {}
+
+  size_t blocks_bytes = 0;
 
  private:
   bool* const alive_;
@@ -116,6 +121,27 @@ TEST_F(RangeStreamTest, Pieces_grow_towards_their_size_and_the_last_has_the_head
   EXPECT_EQ(sink_->written.back().range_response().header().member_id(), 7u);
   ASSERT_EQ(sink_->ended.size(), 1u);
   EXPECT_TRUE(sink_->ended[0].ok());
+}
+
+TEST_F(RangeStreamTest, Blocks_that_pass_the_budget_wait_for_those_of_another_scan_and_then_run_alone) {
+  MemoryBudget budget(1000);
+  call_->memory = &budget;
+  HeldBlocks other(*call_);
+  ASSERT_TRUE(other.grow_to(100));
+  ASSERT_TRUE(other.grow_to(5000));
+  auto cursor = std::make_unique<FakeCursor>(&alive_, &asked_, 1, 10, Status());
+  cursor->blocks_bytes = 5000;
+  absl::AnyInvocable<void()> step;
+  const auto keep = [&](const CallPtr&, absl::AnyInvocable<void()> next, int64_t) { step = std::move(next); };
+  run_range_stream(call_, std::move(cursor), {.fill = [](auto*) {}, .run = keep}, sink_);
+  std::exchange(step, nullptr)();
+  EXPECT_TRUE(asked_.empty());
+  other.release();
+  ASSERT_TRUE(step);
+  std::exchange(step, nullptr)();
+  ASSERT_EQ(sink_->ended.size(), 1u);
+  EXPECT_TRUE(sink_->ended[0].ok());
+  EXPECT_EQ(budget.used(), 0u);
 }
 
 TEST_F(RangeStreamTest, No_more_waits_than_the_client_takes) {

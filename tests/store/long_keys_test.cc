@@ -116,6 +116,7 @@ TEST(LongValuesInHistory, Bring_the_checkpoint_of_counts_forward_so_that_a_start
 TEST(LongKeysInBlocks, A_scan_asks_for_room_for_a_block_of_each_table) {
   StoreOptions options;
   options.saves_memory = true;
+  options.write_buffer_bytes = 8 << 20;
   TempStore store(options);
   const auto scan = [&](AnswerRoom room) {
     etcdserverpb::RangeResponse response;

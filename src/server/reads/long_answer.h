@@ -9,6 +9,7 @@
 #include "base/system/memory_brake.h"
 #include "server/call/call.h"
 #include "server/call/errors.h"
+#include "server/reads/held_blocks.h"
 #include "server/reads/long_reads.h"
 #include "store/mvcc/answer_room.h"
 
@@ -21,15 +22,6 @@ inline bool may_encode(size_t bytes, const MemoryBudget* budget, const DrawnMemo
   constexpr size_t kShortBytes = 2 << 20;  // the margin above the brake's last mark is for these
   return budget == nullptr || bytes <= kShortBytes || encoding.resize(bytes, has_waited) ||
          budget->used() < own.held() + bytes / 4;
-}
-
-// Draws what a read holds beside its answer (AnswerRoom::hold()), once. A read that holds more than half of the budget
-// counts as just over half. So it runs alone, but it runs.
-inline bool draw_blocks(size_t bytes, const MemoryBudget* budget, DrawnMemory& blocks) {
-  if (bytes == 0 || budget == nullptr || blocks.held() > 0) return true;
-  const bool others_hold_little = budget->used() < std::min(bytes, budget->max()) / 2;
-  return (others_hold_little || MemoryBrake::global().unclaimed_bytes() >= bytes) &&
-         blocks.resize(std::min(bytes, budget->max() / 2 + 1));
 }
 
 // What make_long_answer() remembers between its tries.
@@ -66,7 +58,7 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
       MemoryBudget* const budget = call->memory;
       const ClientRecord* const client = call->client.get();
       DrawnMemory memory(budget, call->client, DrawnMemory::Use::kPassing);
-      DrawnMemory blocks(budget, call->client, DrawnMemory::Use::kPassing);
+      HeldBlocks blocks(*call);
       MemoryBrake::Claim encoding(MemoryBrake::global());
       const size_t most =
           modest && budget != nullptr && budget->is_short_for(client) ? budget->share(SIZE_MAX, client) : SIZE_MAX;
@@ -79,17 +71,17 @@ void make_long_answer(LongReads& threads, CallPtr call, Attempt attempt, Done<Re
           drawn = false;
           if (!modest) budget->demand_room();
         }
-        hopeless = !drawn && budget->never_fits(2 * bytes);
+        hopeless = !drawn && budget->never_fits(2 * bytes + blocks.counted_bytes());
         if (!drawn) tries.least_bytes = std::max(tries.least_bytes, bytes);
         call->answer_has_memory = drawn;
         return drawn && !call->cancelled();
       };
       size_t reserved = tries.least_bytes;
       store::AnswerRoom room(store::kMaxAnswerBytes, [&] {
+        if (room.held() > blocks.bytes()) return drawn = blocks.grow_to(room.held());
         if (room.used() == 0) reserved = 0;  // see AnswerRoom::give_back()
         holds_disk = threads.holds_disk(reading);
-        drawn = draw_blocks(room.held(), budget, blocks);
-        return !holds_disk && drawn && draw(std::max(room.used(), reserved));
+        return !holds_disk && draw(std::max(room.used(), reserved));
       });
       if ((reserved == 0 || draw(reserved)) && attempt(&room, done)) return;
       call->answer_has_memory = false;

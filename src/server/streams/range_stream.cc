@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "server/call/errors.h"
+#include "server/reads/held_blocks.h"
 
 namespace kv::server {
 namespace {
@@ -24,7 +25,8 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
         options_(std::move(options)),
         sink_(std::move(sink)),
         memory_(call_->memory, call_->client),
-        piece_memory_(call_->memory, call_->client, DrawnMemory::Use::kPassing) {}
+        piece_memory_(call_->memory, call_->client, DrawnMemory::Use::kPassing),
+        blocks_(*call_) {}
 
   void begin() {
     cursor_->ask_while_reading([this](size_t bytes) {
@@ -36,6 +38,8 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
 
   void step() {
     if (call_->cancelled()) return end();
+    if (!blocks_.grow_to(cursor_->scan_bytes())) return wait_for_room();
+    waits_ = 0;
     reading_.emplace();
     RangeStreamResponse response;
     auto* const piece = response.mutable_range_response();
@@ -43,9 +47,9 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
       sink_->finish(refusal_.ok() ? bad : refusal_);
       return end();
     }
+    blocks_.release();
     if (piece->has_header()) options_.fill(piece->mutable_header());
     const bool done = cursor_->done();
-    if (!done) draw_for_piece(0);
     // The cursor keeps the last key as its place. A short one is part of what every call takes.
     const size_t place_bytes = done || piece->kvs().empty() ? 0 : piece->kvs().rbegin()->key().size();
     if (!memory_.resize(place_bytes > kShortKeyBytes ? place_bytes : 0)) {
@@ -67,13 +71,25 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   // Other calls get a turn between two pieces.
   void post_step() {
     auto step = [self = shared_from_this()] { self->step(); };
-    options_.run ? options_.run(call_, std::move(step)) : call_->post(std::move(step));
+    options_.run ? options_.run(call_, std::move(step), 0) : call_->post(std::move(step));
   }
 
  private:
+  // For a minute, as a Range does.
+  void wait_for_room() {
+    constexpr int64_t kBetweenTriesMs = 250;
+    constexpr int kMostWaits = 240;
+    if (options_.run && ++waits_ <= kMostWaits)
+      return options_.run(
+          call_, [self = shared_from_this()] { self->step(); }, kBetweenTriesMs);
+    sink_->finish(errors::no_memory_for_answer());
+    end();
+  }
+
   Status may_go_on(size_t piece_bytes) {
     if (call_->cancelled()) return errors::canceled();
     if (options_.holds_disk && options_.holds_disk(*reading_)) return errors::read_holds_disk();
+    if (!blocks_.grow_to(cursor_->scan_bytes())) return errors::no_memory_for_answer();
     return piece_bytes == 0 || draw_for_piece(piece_bytes) ? Status() : errors::no_memory_for_answer();
   }
 
@@ -86,6 +102,7 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
 
   void end() {
     cursor_.reset();
+    blocks_.release();
     (void)memory_.resize(0);
     draw_for_piece(0);  // a sorted piece is the last
     sink_.reset();
@@ -96,7 +113,9 @@ class RangeStream : public std::enable_shared_from_this<RangeStream> {
   const RangeStreamOptions options_;
   std::shared_ptr<Sink<RangeStreamResponse>> sink_;
   DrawnMemory memory_;
-  DrawnMemory piece_memory_;          // of a sorted piece, or of blocks of long keys
+  DrawnMemory piece_memory_;  // of a sorted piece
+  HeldBlocks blocks_;
+  int waits_ = 0;                     // for room for those
   std::optional<Stopwatch> reading_;  // of the current piece
   Status refusal_;                    // why the cursor was told to stop
   int64_t keys_ = kFirstKeys;

@@ -15,8 +15,8 @@ struct RangeStreamOptions {
   size_t piece_bytes = 1536 * 1024;  // what a piece grows to; as much again may wait for the client
   // Sets the fields of the last piece's header besides the revision.
   std::function<void(etcdserverpb::ResponseHeader*)> fill;
-  // Runs a step of `call`'s stream when it is due. Empty: on the call's own thread.
-  std::function<void(const CallPtr& call, absl::AnyInvocable<void()> step)> run = {};
+  // Runs a step of `call`'s stream when it is due, after `delay_ms` at the earliest. Empty: on the call's own thread.
+  std::function<void(const CallPtr& call, absl::AnyInvocable<void()> step, int64_t delay_ms)> run = {};
   // See LongReads::holds_disk(). May be empty.
   std::function<bool(const Stopwatch&)> holds_disk{};
 };

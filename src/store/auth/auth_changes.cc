@@ -400,10 +400,10 @@ Status AuthChanges::apply(const etcdserverpb::AuthRoleGrantPermissionRequest& re
   const AuthRole* before = now().role(request.name());
   if (before == nullptr) return role_not_found_error();
   AuthRole role = *before;
-  // etcd's data can have the same range twice.
-  const auto same = std::ranges::equal_range(role.permissions, place_of(wanted), {}, place_of);
-  for (authpb::Permission& permission : same) permission.set_permtype(wanted.permtype());
-  if (same.empty()) role.permissions.insert(same.begin(), wanted);
+  const auto [first, last] = std::equal_range(role.permissions.begin(), role.permissions.end(), wanted,
+                                              [](const auto& a, const auto& b) { return place_of(a) < place_of(b); });
+  for (auto same = first; same != last; ++same) same->set_permtype(wanted.permtype());  // etcd's data can have two
+  if (first == last) role.permissions.insert(first, wanted);
   count();
   put_role(request.name(), std::move(role));
   return {};

@@ -282,7 +282,12 @@ uint64_t Database::headroom_bytes() const {
 
 uint64_t Database::bound_bytes() const { return table_sizes_->bound_bytes(); }
 
-uint64_t Database::scan_bytes() const { return block_copies_ * table_sizes_->scan_bytes(); }
+uint64_t Database::scan_bytes() const {
+  constexpr uint64_t kUsualBytes = 2 << 20;  // as much as any read may take for one value
+  const uint64_t bytes = block_copies_ * table_sizes_->scan_bytes();
+  return bytes > kUsualBytes ? bytes : 0;
+}
+
 uint64_t Database::unmerged_scan_bytes() const { return block_copies_ * table_sizes_->unmerged_scan_bytes(); }
 
 uint64_t Database::live_bytes() const {

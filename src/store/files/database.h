@@ -133,6 +133,8 @@ class Database {
   uint64_t unmerged_scan_bytes() const;
   // The memory that a scan of head may hold because of long keys. Usually 0.
   uint64_t scan_bytes() const;
+  // Up to this much, a short scan need not wait for memory. So a few long keys don't slow down all other ranges.
+  uint64_t brief_scan_bytes() const { return write_buffer_bytes_ / 2; }
   // What the current tables and the memtables take.
   uint64_t live_bytes() const;
   // What is left of the disk once the memtables are written.

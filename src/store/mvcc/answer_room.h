@@ -81,11 +81,11 @@ class AnswerRoom {
     return !full_;
   }
   // Asks for memory that the read takes beside its answer, for as long as it lasts. Of several calls the largest
-  // counts. False when there is no room.
-  bool hold(size_t bytes) {
-    if (bytes <= std::max(held_, kFreeToHoldBytes) || full_) return !full_;
+  // counts. A brief room has `brief_bytes` for that. False when there is no room.
+  bool hold(size_t bytes, size_t brief_bytes) {
+    if (bytes <= held_ || full_) return !full_;
     held_ = bytes;
-    full_ = is_brief_ || (wanted_ && !wanted_());
+    full_ = is_brief_ ? bytes > brief_bytes : wanted_ && !wanted_();
     return !full_;
   }
   size_t held() const { return held_; }
@@ -106,8 +106,6 @@ class AnswerRoom {
   static constexpr size_t kLooksBetweenQuestions = 1024;
   static constexpr size_t kMaxCommandLooks = 4 << 20;  // some seconds
   static constexpr size_t kBytesPerLook = 1024;        // reading them takes about as long as the step to the next key
-
-  static constexpr size_t kFreeToHoldBytes = 2 << 20;  // as much as any read may take for one value
 
   static constexpr size_t kReadsUnasked = 2;
   static constexpr size_t kReadsBetweenQuestions = 16;

@@ -160,9 +160,10 @@ Result<bool> CommittedView::get(std::string_view key, int64_t at, Values values,
 Status CommittedView::scan(const KeyRange& range, int64_t at, bool reverse, Values values, Visitor visit) {
   KV_CHECK(snapshot() != nullptr, "a scan needs a snapshot");
   if (history_) history_->release_memtables();
-  if (room_ != nullptr && !room_->hold(database_.scan_bytes())) return {};
+  if (!hold_blocks()) return {};
   HeadIterator it(database_, snapshot(), range, reverse, room_);
   for (; it.valid(); it.next()) {
+    if (!hold_blocks()) return {};  // after a flush, the iterator has the new tables too
     Record record;
     KV_RETURN_IF_ERROR(it.record(&record));
     const size_t head_bytes = record.value.size();
