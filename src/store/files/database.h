@@ -1,4 +1,4 @@
-// The RocksDB of the state: its options, its column families, and the translation of its errors to ours.
+// The RocksDB of the state: its column families, and the translation of its errors to ours.
 //
 // It writes no WAL. All column families flush atomically, so what a crash leaves is the state after some
 // WriteBatch, never a part of one.
