@@ -64,7 +64,7 @@ struct MemberOptions {
   size_t max_unmerged_scan_bytes = SIZE_MAX;  // likewise
   size_t max_auth_bytes = SIZE_MAX;        // of the memory of all users and roles
   // ... and that a user without the root role writes. A block of a table may have 32 times the size of its keys
-  // (store/files/block_policy.h), and every read near those keys pays for the whole block.
+  // (store/tables/block_policy.h), and every read near those keys pays for the whole block.
   size_t max_user_key_bytes = 4 << 10;
   size_t max_txn_ops = 128;
   size_t max_leases = 0;           // 0: no limit

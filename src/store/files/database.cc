@@ -23,7 +23,6 @@
 #include "store/files/database_options.h"
 #include "store/files/errors.h"
 #include "store/files/flush_gate.h"
-#include "store/files/merge_guard.h"
 #include "store/files/merge_pauses.h"
 #include "store/files/read_limit.h"
 #include "store/files/row_iterator.h"
@@ -31,6 +30,7 @@
 #include "store/files/table_files.h"
 #include "store/files/table_sizes.h"
 #include "store/files/watched_files.h"
+#include "store/tables/merge_guard.h"
 
 namespace kv::store {
 namespace {

@@ -13,11 +13,11 @@
 
 #include "base/disk/rocksdb_log.h"
 #include "base/system/file_limit.h"
-#include "store/files/block_policy.h"
 #include "store/files/merge_pauses.h"
-#include "store/files/table_cuts.h"
 #include "store/files/table_sizes.h"
 #include "store/memtable/memtable.h"
+#include "store/tables/block_policy.h"
+#include "store/tables/table_cuts.h"
 
 namespace kv::store {
 namespace {

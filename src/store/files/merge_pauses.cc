@@ -7,8 +7,8 @@
 
 #include "base/log.h"
 #include "base/system/thread.h"
-#include "store/files/merge_guard.h"
 #include "store/files/store_metrics.h"
+#include "store/tables/merge_guard.h"
 
 namespace kv::store {
 

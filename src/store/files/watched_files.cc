@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "store/files/errors.h"
-#include "store/files/merge_guard.h"
+#include "store/tables/merge_guard.h"
 
 namespace kv::store {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "store/files/block_policy.h"
 #include "store/files/errors.h"
+#include "store/tables/block_policy.h"
 
 namespace kv::store {
 namespace {

@@ -1,4 +1,4 @@
-#include "store/files/merge_guard.h"
+#include "store/tables/merge_guard.h"
 
 #include <algorithm>
 #include <filesystem>

@@ -1,4 +1,4 @@
-#include "store/files/table_cuts.h"
+#include "store/tables/table_cuts.h"
 
 #include <algorithm>
 #include <cstddef>

@@ -1,4 +1,4 @@
-#include "store/files/block_policy.h"
+#include "store/tables/block_policy.h"
 
 #include <rocksdb/comparator.h>
 #include <rocksdb/table.h>
