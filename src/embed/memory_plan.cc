@@ -21,6 +21,10 @@ DividedMemory divide_memory(const MemoryChoice& choice, size_t machine_bytes, se
   member.max_leases = plan.leases / server::kLeaseMemoryBytes;
   // A client that etcd would answer must not be refused because of a limit that no operator has chosen.
   doors.long_answers_exceed_budget = choice.budget == 0;
+  if (choice.budget != 0 && member.max_request_bytes > plan.request) {
+    doors.max_request_bytes -= member.max_request_bytes - plan.request;
+    member.max_request_bytes = plan.request;
+  }
   // But in a small container, the longest keys or the most users would get the member killed at each start.
   if (choice.budget != 0 || machine_bytes < 4 * kDefaultMemoryBudget) {
     const MemoryPlan whole = choice.budget != 0 ? plan : MemoryPlan(std::max(machine_bytes, kLeastMemoryBudget));

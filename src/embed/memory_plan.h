@@ -26,8 +26,12 @@ struct MemoryPlan {
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
   // The program and its storage while values of the largest size are written, merged, hashed and backed up at once.
   static constexpr size_t kBusyMember = 96 << 20;
-  // Measured with values of 10 MB: they took a member past a budget of 256 MiB, but not past 512.
-  static constexpr size_t kBudgetPerRequestByte = 48;
+  // A busy member holds this many of its largest values at once, beside this much for everything else.
+  static constexpr size_t kCopiesOfValues = 42;
+  static constexpr size_t kBesideValues = 64 << 20;
+
+  // The least budget that allows requests of that size.
+  static constexpr size_t budget_for(size_t request_bytes) { return kBesideValues + kCopiesOfValues * request_bytes; }
 
   // `budget` is at least kLeastMemoryBudget.
   explicit constexpr MemoryPlan(size_t budget)
@@ -36,6 +40,7 @@ struct MemoryPlan {
         under_way(budget / 32),
         sent_ahead((budget - kLeastMemoryBudget / 2) / 8),
         audit(budget / 32),
+        request((budget - kBesideValues) / kCopiesOfValues),
         key(budget / 1024),
         bounds(budget / 16),
         unmerged_blocks(budget / 8),
@@ -57,6 +62,7 @@ struct MemoryPlan {
   size_t under_way;   // of the clients' writes, between the members
   size_t sent_ahead;  // to each follower, which holds it three times while it writes its log
   size_t audit;       // lines that wait for a slow output
+  size_t request;     // the largest
   size_t key;         // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
   size_t bounds;      // the first and the last keys of all tables
   size_t unmerged_blocks;  // of long keys, which one scan or merge holds
@@ -83,7 +89,8 @@ struct DividedMemory {
   size_t total_bytes;  // the budget, and what the chosen parts take beyond their shares
 };
 
-// Sets every limit of a member and of its front ends that follows from the budget.
+// Sets every limit of a member and of its front ends that follows from the budget. A budget that was chosen lowers the
+// size of requests to what it can hold.
 DividedMemory divide_memory(const MemoryChoice& choice, size_t machine_bytes, server::MemberOptions& member,
                             api::ServerOptions& doors);
 

@@ -70,8 +70,13 @@ Result<std::vector<std::string>> read_lease_keys(const Database& database, const
                                                  int64_t id, AnswerRoom& room) {
   const std::string prefix = lease_key_row(id, "");
   std::vector<std::string> keys;
+  // After a flush, the iterator has the new tables too.
+  const auto hold_blocks = [&] {
+    return room.hold(database.scan_bytes(database.lease()), database.brief_scan_bytes());
+  };
+  if (!hold_blocks()) return keys;
   RowIterator it(database, database.lease(), RowRange::with_prefix(prefix), {.snapshot = snapshot});
-  for (it.first(); it.valid() && room.take(it.key().size()) && room.look(0); it.next())
+  for (it.first(); it.valid() && hold_blocks() && room.take(it.key().size()) && room.look(0); it.next())
     keys.emplace_back(it.key().substr(prefix.size()));
   KV_RETURN_IF_ERROR(it.status("state: reading the keys of a lease"));
   return keys;

@@ -24,7 +24,11 @@ class RevisionCursor final : public RangeCursor {
         left_(request_.limit() > 0 ? request_.limit() : INT64_MAX) {}
 
   bool done() const override { return done_; }
-  size_t scan_bytes() const override { return range_.single ? 0 : state_()->database->scan_bytes(); }
+  size_t scan_bytes() const override {
+    if (range_.single) return 0;
+    const auto state = state_();
+    return state->database->scan_bytes(state->database->head());
+  }
   void ask_while_reading(std::function<bool(size_t)> may_go_on) override { may_go_on_ = std::move(may_go_on); }
 
   Status next(int64_t max_keys, size_t max_bytes, RangeResponse* piece) override {

@@ -149,11 +149,19 @@ TEST(Config, Everything_that_is_wrong_is_reported_at_once) {
   EXPECT_EQ(std::count(errors.begin(), errors.end(), '\n'), 10) << errors;
 }
 
-TEST(Config, Warns_of_requests_that_are_too_large_for_the_budget) {
-  const auto warnings = [](const char* budget) { return parse_args({"--max-request-bytes=10MiB", budget})->warnings; };
-  EXPECT_EQ(warnings("--memory-budget=256MiB").size(), 1u);
-  EXPECT_TRUE(warnings("--memory-budget=512MiB").empty());
-  EXPECT_TRUE(warnings("--memory-budget=0").empty());
+TEST(Config, A_given_budget_lowers_the_size_of_requests_to_what_it_can_hold) {
+  const auto with = [](const char* budget) { return parse_args({"--max-request-bytes=10MiB", budget}).value(); };
+  const auto small = with("--memory-budget=256MiB");
+  EXPECT_EQ(small.config.member.max_request_bytes, 4'793'490u);
+  EXPECT_EQ(small.config.server.max_request_bytes, 4'793'490u + (512 << 10));
+  EXPECT_EQ(small.warnings,
+            std::vector<std::string>{
+                "--max-request-bytes is lowered to 4793490: the given size needs --memory-budget=484MiB"});
+  for (const char* budget : {"--memory-budget=484MiB", "--memory-budget=0"}) {
+    EXPECT_EQ(with(budget).config.member.max_request_bytes, 10u << 20);
+    EXPECT_TRUE(with(budget).warnings.empty());
+  }
+  EXPECT_TRUE(parse_args({"--memory-budget=128MiB"})->warnings.empty());
 }
 
 TEST(Config, Settings_of_compactions_and_traces_are_etcds) {

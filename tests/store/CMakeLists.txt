@@ -16,5 +16,5 @@ kvd_test(store_crash_tests SOURCES crash_test.cc DEPS store_test_support TIMEOUT
 add_dependencies(store_crash_tests store_crash_child)
 
 kvd_test(backup_file_test SOURCES backup_file_test.cc bolt_encoder_test.cc DEPS kv_backup_file)
-kvd_test(store_rewrite_test SOURCES rewrite_test.cc family_check_test.cc long_keys_test.cc memory_parts_test.cc read_limit_test.cc DEPS store_test_support RocksDB::rocksdb-shared)
+kvd_test(store_rewrite_test SOURCES rewrite_test.cc family_check_test.cc long_keys_test.cc memory_parts_test.cc read_limit_test.cc small_tables_test.cc DEPS store_test_support RocksDB::rocksdb-shared)
 kvd_test(store_node_test SOURCES node_test.cc DEPS store_test_support)

@@ -141,6 +141,33 @@ TEST(LongKeysInBlocks, A_scan_asks_for_room_for_a_block_of_each_table) {
   EXPECT_TRUE(harness::eventually([&] { return scan(AnswerRoom()).held() < held; }));
 }
 
+TEST(LongKeysInBlocks, So_does_the_list_of_a_leases_keys) {
+  StoreOptions options;
+  options.write_buffer_bytes = 16 << 20;
+  TempStore store(options);
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_ttl(60);
+  for (const int64_t id : {1, 2}) {
+    grant.set_id(id);
+    const auto granted =
+        store.apply<etcdserverpb::LeaseGrantResponse>([&](ApplyBatch& b, auto* r) { return b.lease_grant(grant, r); });
+    ASSERT_TRUE(granted.ok());
+  }
+  const std::string prefix(70'000, 'k');
+  for (int i = 0; i < 25; ++i) {
+    auto put = put_request(prefix + std::to_string(100 + i) + prefix, "");
+    put.set_lease(2);
+    ASSERT_TRUE(store.put(put).ok());
+  }
+  ASSERT_TRUE(store->flush().ok());
+  store.reopen();
+  AnswerRoom refusing(1 << 20, [] { return false; }), unlimited;
+  ASSERT_TRUE(store->lease_keys(1, &refusing).ok());
+  EXPECT_TRUE(refusing.full());
+  EXPECT_EQ(store->lease_keys(2, &unlimited).value().size(), 25u);
+  EXPECT_GT(unlimited.held(), 2'000'000u);
+}
+
 TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {
   TempDir directory;
   StoreOptions options;

@@ -546,10 +546,10 @@ class Settings {
     config_.memory_bytes = divided.total_bytes;
     config_.has_memory_budget = flags_.memory_budget != 0;
     config_.memory_limit_bytes = kv::embed::memory_limit(config_.has_memory_budget ? config_.memory_bytes : 0, machine);
-    const size_t needed = flags_.max_request_bytes * kv::embed::MemoryPlan::kBudgetPerRequestByte;
-    if (config_.has_memory_budget && flags_.memory_budget < needed) {
-      warnings_.push_back("values of --max-request-bytes can take kvd past --memory-budget: they need " +
-                          std::to_string((needed >> 20) + 1) + " MiB");
+    if (member_.max_request_bytes < flags_.max_request_bytes) {
+      const size_t needed_mib = (kv::embed::MemoryPlan::budget_for(flags_.max_request_bytes) + (1 << 20) - 1) >> 20;
+      warnings_.push_back("--max-request-bytes is lowered to " + std::to_string(member_.max_request_bytes) +
+                          ": the given size needs --memory-budget=" + std::to_string(needed_mib) + "MiB");
     }
     if (config_.memory_bytes > machine) {
       warnings_.push_back("the memory budget is " + std::to_string(config_.memory_bytes >> 20) +

@@ -1,6 +1,7 @@
 #include "store/files/database.h"
 
 #include <absl/cleanup/cleanup.h>
+#include <rocksdb/convenience.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/utilities/checkpoint.h>
 #include <sys/stat.h>
@@ -31,6 +32,7 @@
 #include "store/files/table_sizes.h"
 #include "store/files/watched_files.h"
 #include "store/tables/merge_guard.h"
+#include "store/tables/small_tables.h"
 
 namespace kv::store {
 namespace {
@@ -182,9 +184,10 @@ uint64_t Database::headroom_bytes() const {
 
 uint64_t Database::bound_bytes() const { return table_sizes_->bound_bytes(); }
 
-uint64_t Database::scan_bytes() const {
+uint64_t Database::scan_bytes(const rocksdb::ColumnFamilyHandle* family) const {
   constexpr uint64_t kUsualBytes = 2 << 20;  // as much as any read may take for one value
-  const uint64_t bytes = block_copies_ * table_sizes_->scan_bytes();
+  const uint64_t bytes =
+      block_copies_ * table_sizes_->scan_bytes(family == lease() ? TableSizes::kLease : TableSizes::kHead);
   return bytes > kUsualBytes ? bytes : 0;
 }
 
@@ -248,9 +251,11 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   database->throttle_ = std::make_shared<Throttle>();
   database->flush_gate_ = std::make_shared<FlushGate>();
   database->merge_pauses_ = std::make_shared<MergePauses>();
+  database->small_tables_ = std::make_shared<SmallTables>(options.many_tables);
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
-                       database->merge_pauses_,   database->throttle_,    merge_guard};
+                       database->merge_pauses_,   database->throttle_,    merge_guard,
+                       database->small_tables_};
   const auto files = merge_guard->wrap(
       std::make_shared<TornManifestFiles>(std::make_shared<TableFiles>(options.shared_tables, options.saves_memory)));
   const auto failed = [tell = options.disk_failed](Status status) {
@@ -287,6 +292,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
       // History has most of the tables, and only a quota needs their sizes.
       if (options.has_quota || family != database->history()) database->table_sizes_->load(*db, family);
     }
+    database->small_tables_->start(*db, handles);
   }
   database->least_free_bytes_ = options.least_free_bytes;
   database->shared_tables_ = options.shared_tables;
@@ -344,6 +350,8 @@ Database::~Database() {
     if (const Status flushed = flush(); !flushed.ok()) log_error("state: failed to close", {{"error", flushed.text()}});
   }
   merge_pauses_->stop();
+  rocksdb::CancelAllBackgroundWork(db_.get(), /*wait=*/false);
+  small_tables_->stop();
   for (auto* handle : handles_) {
     if (handle != nullptr) db_->DestroyColumnFamilyHandle(handle);
   }

@@ -26,6 +26,7 @@ namespace kv::store {
 
 class FlushGate;
 class MergePauses;
+class SmallTables;
 class TableSizes;
 
 class Database {
@@ -131,8 +132,8 @@ class Database {
   uint64_t headroom_bytes() const;
   uint64_t bound_bytes() const;
   uint64_t unmerged_scan_bytes() const;
-  // The memory that a scan of head may hold because of long keys. Usually 0.
-  uint64_t scan_bytes() const;
+  // The memory that a scan of head() or lease() may hold because of long keys. Usually 0.
+  uint64_t scan_bytes(const rocksdb::ColumnFamilyHandle* family) const;
   // Up to this much, a short scan need not wait for memory. So a few long keys don't slow down all other ranges.
   uint64_t brief_scan_bytes() const { return write_buffer_bytes_ / 2; }
   // What the current tables and the memtables take.
@@ -193,6 +194,7 @@ class Database {
   std::shared_ptr<TableSizes> table_sizes_;
   std::shared_ptr<FlushGate> flush_gate_;
   std::shared_ptr<MergePauses> merge_pauses_;
+  std::shared_ptr<SmallTables> small_tables_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* handles_[kFamilies] = {};
   uint64_t empty_memtable_bytes_[kFamilies] = {};

@@ -12,7 +12,7 @@ namespace {
 
 constexpr const char* kBoundsProperty = "kvd.bound_bytes";
 constexpr const char* kScanProperty = "kvd.scan_bytes";
-constexpr const char* kHead = "head";
+constexpr std::array<const char*, TableSizes::kScannedFamilies> kScannedNames = {"head", "lease"};
 
 class BoundCollector final : public rocksdb::TablePropertiesCollector {
  public:
@@ -82,27 +82,40 @@ void TableSizes::load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
   weigh_scans();
 }
 
+void TableSizes::OnTableFileCreated(const rocksdb::TableFileCreationInfo& table) {
+  if (!table.status.ok() || table.file_size == 0) return;
+  const std::lock_guard lock(mutex_);
+  unreported_[name_of(table.file_path)] = table.job_id;
+}
+
 void TableSizes::OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) {
   const std::lock_guard lock(mutex_);
+  if (!unreported_.contains(name_of(flush.file_path))) return;  // it has been merged or moved already
   set(flush.file_path, &flush.table_properties, /*level=*/0);
   weigh_scans();
 }
 
 void TableSizes::OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo& merge) {
-  if (!merge.status.ok()) return;
   const std::lock_guard lock(mutex_);
-  for (const std::string& path : merge.input_files) set(path, nullptr, 0);
-  for (const std::string& path : merge.output_files) {
-    if (const auto table = merge.table_properties.find(path); table != merge.table_properties.end())
-      set(path, table->second.get(), merge.output_level);
+  if (merge.status.ok()) {
+    for (const std::string& path : merge.input_files) {
+      const bool is_moved = std::ranges::find(merge.output_files, path) != merge.output_files.end();
+      if (!is_moved) set(path, nullptr, 0);
+    }
+    for (const std::string& path : merge.output_files) {
+      const bool is_live = unreported_.contains(name_of(path)) || tables_.contains(name_of(path));
+      const auto table = merge.table_properties.find(path);
+      if (is_live && table != merge.table_properties.end()) set(path, table->second.get(), merge.output_level);
+    }
+    weigh_scans();
   }
-  weigh_scans();
+  std::erase_if(unreported_, [&](const auto& table) { return table.second == merge.job_id; });
 }
 
 TableSizes::Growth TableSizes::growth() const {
   constexpr uint64_t kAroundTombstone = 32;  // its record twice, and entries in indexes and filters
   const std::lock_guard lock(mutex_);
-  const Sizes head = of(kHead), meta = of("meta");
+  const Sizes head = of("head"), meta = of("meta");
   return {.by_deleting_keys = 2 * head.keys + kAroundTombstone * head.rows + of("lease").keys,
           .by_deleting_directories = 2 * meta.keys + meta.values};
 }
@@ -121,27 +134,32 @@ uint64_t TableSizes::bound_bytes() const {
 
 // Each table of level 0 is a sorted run, and so is each further level.
 void TableSizes::weigh_scans() {
-  uint64_t of_new = 0;
-  int new_tables = 0;
-  std::map<int, uint64_t> of_level;
-  for (const auto& [name, table] : tables_) {
-    if (table.scan_bytes == 0) continue;
-    if (table.level > 0) {
-      of_level[table.level] = std::max(of_level[table.level], table.scan_bytes);
-    } else {
-      of_new += table.scan_bytes;
-      ++new_tables;
+  uint64_t unmerged = 0;
+  for (size_t family = 0; family < kScannedFamilies; ++family) {
+    uint64_t of_new = 0;
+    int new_tables = 0;
+    std::map<int, uint64_t> of_level;
+    for (const auto& [name, table] : tables_) {
+      if (table.scan_bytes == 0 || table.family != kScannedNames[family]) continue;
+      if (table.level > 0) {
+        of_level[table.level] = std::max(of_level[table.level], table.scan_bytes);
+      } else {
+        of_new += table.scan_bytes;
+        ++new_tables;
+      }
     }
+    uint64_t all = of_new;
+    for (const auto& [level, bytes] : of_level) all += bytes;
+    scan_bytes_[family] = all;
+    if (new_tables >= kHeadTablesPerMerge) unmerged = std::max(unmerged, of_new);
   }
-  uint64_t all = of_new;
-  for (const auto& [level, bytes] : of_level) all += bytes;
-  scan_bytes_ = all;
-  unmerged_scan_bytes_ = new_tables >= kHeadTablesPerMerge ? of_new : 0;
+  unmerged_scan_bytes_ = unmerged;
 }
 
 void TableSizes::set(const std::string& path, const rocksdb::TableProperties* table, int level) {
   constexpr std::array kFields = {&Sizes::rows, &Sizes::keys, &Sizes::values, &Sizes::overcompressed, &Sizes::bounds};
   const std::string name = name_of(path);
+  unreported_.erase(name);
   if (const auto old = tables_.extract(name)) {
     for (const auto field : kFields) families_[old.mapped().family].*field -= old.mapped().sizes.*field;
   }
@@ -155,7 +173,7 @@ void TableSizes::set(const std::string& path, const rocksdb::TableProperties* ta
   tables_[name] = {.family = table->column_family_name,
                    .sizes = sizes,
                    .level = level,
-                   .scan_bytes = table->column_family_name == kHead ? number_of(*table, kScanProperty) : 0};
+                   .scan_bytes = number_of(*table, kScanProperty)};
   for (const auto field : kFields) families_[table->column_family_name].*field += sizes.*field;
 }
 

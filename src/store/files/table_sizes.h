@@ -5,6 +5,7 @@
 #include <rocksdb/listener.h>
 #include <rocksdb/table_properties.h>
 
+#include <array>
 #include <atomic>
 #include <cstdint>
 #include <map>
@@ -20,6 +21,9 @@ inline constexpr int kHeadTablesPerMerge = 8;
 // Any thread. All sizes are bytes.
 class TableSizes final : public rocksdb::EventListener {
  public:
+  // The families whose rows are named by keys, and that clients scan.
+  enum Scanned { kHead, kLease, kScannedFamilies };
+
   struct Growth {
     // Each key is written again to head and to history, and to lease if it has one.
     uint64_t by_deleting_keys = 0;
@@ -32,6 +36,7 @@ class TableSizes final : public rocksdb::EventListener {
 
   // Call it once for each family, when the database is open.
   void load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family);
+  void OnTableFileCreated(const rocksdb::TableFileCreationInfo& table) override;
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) override;
   void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo& merge) override;
 
@@ -40,9 +45,9 @@ class TableSizes final : public rocksdb::EventListener {
   uint64_t overcompressed(const std::string& family) const;
   // See StoreStats.
   uint64_t bound_bytes() const;
-  // What a scan of head holds because of long keys: a block of each sorted run. It costs one atomic load.
-  uint64_t scan_bytes() const { return scan_bytes_; }
-  // The part of it that the next merge of level 0 will end. 0 unless that merge is due.
+  // What a scan holds because of long keys: a block of each sorted run. It costs one atomic load.
+  uint64_t scan_bytes(Scanned family) const { return scan_bytes_[family]; }
+  // The largest part of that which a merge of level 0 will end. 0 unless such a merge is due.
   uint64_t unmerged_scan_bytes() const { return unmerged_scan_bytes_; }
 
  private:
@@ -65,11 +70,13 @@ class TableSizes final : public rocksdb::EventListener {
   void weigh_scans();
   Sizes of(const std::string& family) const;
 
-  std::atomic<uint64_t> scan_bytes_{0};
+  std::array<std::atomic<uint64_t>, kScannedFamilies> scan_bytes_{};
   std::atomic<uint64_t> unmerged_scan_bytes_{0};
   mutable std::mutex mutex_;             // guards all below
   std::map<std::string, Table> tables_;  // by file name
   std::map<std::string, Sizes> families_;
+  // New tables whose job has not reported its end, with that job. A later merge may report its own end first.
+  std::map<std::string, int> unreported_;
 };
 
 }  // namespace kv::store

@@ -49,6 +49,7 @@ struct StoreOptions {
   // Spends CPU to keep few large values in memory: scans and merges have no buffers for reading ahead (table_files.h),
   // and one merge runs at a time. All stores of a process share the threads for merges, so the latter needs it in all.
   bool saves_memory = false;
+  size_t many_tables = 512;  // in one column family; beyond it, small ones are joined (tables/small_tables.h)
   size_t block_cache_bytes = 256 << 20;
   size_t recent_bytes = 32 << 20;      // the newest changes, kept in memory for reads slightly in the past and watchers
   size_t head_cache_bytes = 32 << 20;  // what the apply thread caches of keys, without their values

@@ -152,7 +152,9 @@ class CommittedView final : public View {
 
  private:
   bool look(size_t value_bytes) { return room_ == nullptr || room_->look(value_bytes); }
-  bool hold_blocks() { return room_ == nullptr || room_->hold(database_.scan_bytes(), database_.brief_scan_bytes()); }
+  bool hold_blocks() {
+    return room_ == nullptr || room_->hold(database_.scan_bytes(database_.head()), database_.brief_scan_bytes());
+  }
   // Reads the key's newest record, which may be a tombstone. False when head has none.
   Result<bool> newest(std::string_view key, Record* record);
   Result<bool> settle_committed(std::string_view key, Record* record, int64_t at, Values values);
