@@ -26,12 +26,8 @@ struct MemoryPlan {
   static constexpr size_t kMemtables = 3;       // of the state and of the log, while the disk is slow
   // The program and its storage while values of the largest size are written, merged, hashed and backed up at once.
   static constexpr size_t kBusyMember = 96 << 20;
-  // A busy member holds this many of its largest values at once, beside this much for everything else.
-  static constexpr size_t kCopiesOfValues = 42;
-  static constexpr size_t kBesideValues = 64 << 20;
-
-  // The least budget that allows requests of that size.
-  static constexpr size_t budget_for(size_t request_bytes) { return kBesideValues + kCopiesOfValues * request_bytes; }
+  // For the largest request. With values of a 53rd of its budget, a busy member passed that budget.
+  static constexpr size_t kBudgetPerRequestByte = 80;
 
   // `budget` is at least kLeastMemoryBudget.
   explicit constexpr MemoryPlan(size_t budget)
@@ -40,10 +36,10 @@ struct MemoryPlan {
         under_way(budget / 32),
         sent_ahead((budget - kLeastMemoryBudget / 2) / 8),
         audit(budget / 32),
-        request((budget - kBesideValues) / kCopiesOfValues),
+        request(budget / kBudgetPerRequestByte),
         key(budget / 1024),
         bounds(budget / 16),
-        unmerged_blocks(budget / 8),
+        unmerged_blocks(budget / 12),
         auth(budget / 16) {
     const size_t storage = budget - clients - kProgram;
     const size_t part = storage / 27;
@@ -65,7 +61,7 @@ struct MemoryPlan {
   size_t request;     // the largest
   size_t key;         // the longest: RocksDB keeps some 200 keys outside its caches, most as the bounds of tables
   size_t bounds;      // the first and the last keys of all tables
-  size_t unmerged_blocks;  // of long keys, which one scan or merge holds
+  size_t unmerged_blocks;  // of long keys or values, which one scan or merge holds
   size_t auth;        // all users and roles; near the budget, clients get that much less
   size_t write_buffer = 0;
   size_t log_memtable = 0;

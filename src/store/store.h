@@ -146,8 +146,8 @@ struct StoreStats {
   uint64_t headroom_bytes = 0;
   // The first and the last key of each table. RocksDB keeps them in memory, about twice, and outside its caches.
   uint64_t bound_bytes = 0;
-  // Long keys can make blocks of megabytes. Each scan holds one of every table that waits for a merge, and so does
-  // that merge. This is their sum, while the merge is due or runs.
+  // Long keys can make blocks of megabytes, and so can large values in format 1. Each scan holds one of every table
+  // that waits for a merge, and so does that merge. This is their sum, while the merge is due or runs.
   uint64_t unmerged_scan_bytes = 0;
 };
 

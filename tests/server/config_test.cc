@@ -152,12 +152,12 @@ TEST(Config, Everything_that_is_wrong_is_reported_at_once) {
 TEST(Config, A_given_budget_lowers_the_size_of_requests_to_what_it_can_hold) {
   const auto with = [](const char* budget) { return parse_args({"--max-request-bytes=10MiB", budget}).value(); };
   const auto small = with("--memory-budget=256MiB");
-  EXPECT_EQ(small.config.member.max_request_bytes, 4'793'490u);
-  EXPECT_EQ(small.config.server.max_request_bytes, 4'793'490u + (512 << 10));
+  EXPECT_EQ(small.config.member.max_request_bytes, 3'355'443u);
+  EXPECT_EQ(small.config.server.max_request_bytes, 3'355'443u + (512 << 10));
   EXPECT_EQ(small.warnings,
             std::vector<std::string>{
-                "--max-request-bytes is lowered to 4793490: the given size needs --memory-budget=484MiB"});
-  for (const char* budget : {"--memory-budget=484MiB", "--memory-budget=0"}) {
+                "--max-request-bytes is lowered to 3355443: the given size needs --memory-budget=800MiB"});
+  for (const char* budget : {"--memory-budget=800MiB", "--memory-budget=0"}) {
     EXPECT_EQ(with(budget).config.member.max_request_bytes, 10u << 20);
     EXPECT_TRUE(with(budget).warnings.empty());
   }

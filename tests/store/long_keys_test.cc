@@ -168,6 +168,27 @@ TEST(LongKeysInBlocks, So_does_the_list_of_a_leases_keys) {
   EXPECT_GT(unlimited.held(), 2'000'000u);
 }
 
+TEST(LargeValuesInFormat1, Count_for_scans_and_are_merged_early_under_a_limit) {
+  for (const bool has_limit : {false, true}) {
+    StoreOptions options;
+    options.may_raise_format = [] { return false; };
+    if (has_limit) options.max_unmerged_scan_bytes = 16 << 20;
+    TempStore store(options);
+    constexpr size_t kTables = 6, kValueBytes = 1 << 20;
+    for (size_t i = 0; i < kTables; ++i) {
+      store.put("key", std::string(kValueBytes, 'v'));
+      ASSERT_TRUE(store->flush().ok());
+    }
+    const auto holds_each_table = [&] {
+      AnswerRoom room;
+      etcdserverpb::RangeResponse response;
+      EXPECT_TRUE(store->range(range_request("a", "b"), &response, &room).ok());
+      return room.held() > kTables * kValueBytes;
+    };
+    EXPECT_TRUE(harness::eventually([&] { return holds_each_table() == !has_limit; })) << has_limit;
+  }
+}
+
 TEST(LongKeysInBlocks, A_get_of_a_short_neighbour_reads_little) {
   TempDir directory;
   StoreOptions options;

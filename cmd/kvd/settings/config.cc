@@ -547,7 +547,8 @@ class Settings {
     config_.has_memory_budget = flags_.memory_budget != 0;
     config_.memory_limit_bytes = kv::embed::memory_limit(config_.has_memory_budget ? config_.memory_bytes : 0, machine);
     if (member_.max_request_bytes < flags_.max_request_bytes) {
-      const size_t needed_mib = (kv::embed::MemoryPlan::budget_for(flags_.max_request_bytes) + (1 << 20) - 1) >> 20;
+      const size_t needed_mib =
+          (flags_.max_request_bytes * kv::embed::MemoryPlan::kBudgetPerRequestByte + (1 << 20) - 1) >> 20;
       warnings_.push_back("--max-request-bytes is lowered to " + std::to_string(member_.max_request_bytes) +
                           ": the given size needs --memory-budget=" + std::to_string(needed_mib) + "MiB");
     }

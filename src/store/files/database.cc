@@ -296,7 +296,8 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   }
   database->least_free_bytes_ = options.least_free_bytes;
   database->shared_tables_ = options.shared_tables;
-  database->block_copies_ = options.saves_memory ? 1 : 2;
+  database->block_copies_ = block_copies(options);
+  database->max_unmerged_scan_bytes_ = options.max_unmerged_scan_bytes;
   database->has_quota_ = options.has_quota;
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;
@@ -388,7 +389,11 @@ void Database::wait_for_memory(size_t bytes) const {
   constexpr size_t kLargeBytes = 256 << 10;
   if (bytes < kLargeBytes) return;
   const auto end = std::chrono::steady_clock::now() + MemoryBrake::kLongestPause;
-  while (MemoryBrake::global().unclaimed_bytes() < bytes && is_flushing() && std::chrono::steady_clock::now() < end)
+  const auto is_behind = [&] {
+    if (unmerged_scan_bytes() > max_unmerged_scan_bytes_ && !may_use_format_2()) return true;
+    return MemoryBrake::global().unclaimed_bytes() < bytes && is_flushing();
+  };
+  while (is_behind() && std::chrono::steady_clock::now() < end)
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
 }
 

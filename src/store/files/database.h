@@ -69,7 +69,8 @@ class Database {
   // Without WAL.
   Status write(rocksdb::WriteBatch* batch) const;
   // Call it before a write of `bytes`. Near the process's budget, a large write waits a moment for the memtables that
-  // are being flushed. RocksDB alone would let three of them fill, each with a large value beyond its size.
+  // are being flushed. RocksDB alone would let three of them fill, each with a large value beyond its size. It also
+  // waits for merges: see StoreOptions::max_unmerged_scan_bytes.
   void wait_for_memory(size_t bytes) const;
   // For background work. While RocksDB is behind with its flushes or compactions, each such write first waits long
   // enough to keep these writes below kBackgroundBytesPerSecond, so that clients get the disk. `wait` waits, or returns
@@ -132,7 +133,7 @@ class Database {
   uint64_t headroom_bytes() const;
   uint64_t bound_bytes() const;
   uint64_t unmerged_scan_bytes() const;
-  // The memory that a scan of head() or lease() may hold because of long keys. Usually 0.
+  // The memory that a scan of head() or lease() may hold because of large blocks. Usually 0.
   uint64_t scan_bytes(const rocksdb::ColumnFamilyHandle* family) const;
   // Up to this much, a short scan need not wait for memory. So a few long keys don't slow down all other ranges.
   uint64_t brief_scan_bytes() const { return write_buffer_bytes_ / 2; }
@@ -208,7 +209,8 @@ class Database {
   mutable std::atomic<bool> is_defragmenting_{false};
   uint64_t least_free_bytes_ = 0;
   bool has_quota_ = false;
-  uint64_t block_copies_ = 1;  // that an iterator holds: the second is in its buffer for reading ahead
+  uint64_t block_copies_ = 1;  // see block_copies()
+  uint64_t max_unmerged_scan_bytes_ = 0;
   uint64_t write_buffer_bytes_ = 0;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began

@@ -58,7 +58,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   cf.sst_partitioner_factory = tables_with_few_long_keys();
   // Files with many deletions are rewritten soon, so that scans don't have to step over the tombstones for long.
   cf.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(128, 64));
-  cf.table_properties_collector_factories.push_back(TableSizes::bound_collectors());
+  cf.table_properties_collector_factories.push_back(TableSizes::bound_collectors());  // must stay the last
   rocksdb::BlockBasedTableOptions table;
   table.block_cache = cache;
   table.checksum = rocksdb::kXXH3;
@@ -132,6 +132,9 @@ std::vector<rocksdb::ColumnFamilyDescriptor> state_families(const StoreOptions& 
   head.memtable_factory = tree_memtables();
   // Each flush covers the whole key space, so merging it rewrites the whole next level.
   head.level0_file_num_compaction_trigger = kHeadTablesPerMerge;
+  // In format 1 it has the large values too. A block of each of that many tables must not come near the limit.
+  head.table_properties_collector_factories.back() =
+      TableSizes::bound_collectors(options.max_unmerged_scan_bytes / (2 * kHeadTablesPerMerge * block_copies(options)));
   rocksdb::ColumnFamilyOptions history = plain;
   // History is written in ascending order: each insert finds its place beside the one before.
   history.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewFixedPrefixTransform(1));

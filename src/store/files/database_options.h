@@ -10,6 +10,9 @@
 
 namespace kv::store {
 
+// How many copies of a block an iterator holds. The second is in its buffer for reading ahead.
+inline uint64_t block_copies(const StoreOptions& options) { return options.saves_memory ? 1 : 2; }
+
 // The caller adds its listeners and its file system.
 rocksdb::DBOptions state_options(const StoreOptions& options, bool for_reading);
 

@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "store/files/types.h"
+#include "store/tables/block_policy.h"
 
 namespace kv::store {
 namespace {
@@ -16,14 +17,18 @@ constexpr std::array<const char*, TableSizes::kScannedFamilies> kScannedNames = 
 
 class BoundCollector final : public rocksdb::TablePropertiesCollector {
  public:
-  const char* Name() const override { return kBoundsProperty; }
+  explicit BoundCollector(size_t urgent_value_bytes) : urgent_value_bytes_(urgent_value_bytes) {}
 
-  rocksdb::Status AddUserKey(const rocksdb::Slice& key, const rocksdb::Slice&, rocksdb::EntryType type,
+  const char* Name() const override { return kBoundsProperty; }
+  bool NeedCompact() const override { return longest_value_ >= urgent_value_bytes_; }
+
+  rocksdb::Status AddUserKey(const rocksdb::Slice& key, const rocksdb::Slice& value, rocksdb::EntryType type,
                              rocksdb::SequenceNumber, uint64_t) override {
     if (type == rocksdb::kEntryRangeDeletion) return {};  // those come after all rows
     last_bytes_ = key.size();
     if (first_bytes_ == 0) first_bytes_ = key.size();
     longest_key_ = std::max(longest_key_, key.size());
+    longest_value_ = std::max(longest_value_, value.size());
     return {};
   }
 
@@ -37,22 +42,32 @@ class BoundCollector final : public rocksdb::TablePropertiesCollector {
   }
 
   rocksdb::UserCollectedProperties GetReadableProperties() const override {
+    const bool has_large_blocks = longest_key_ > kUsualKeyBytes || longest_value_ >= kValueWithOwnBlockBytes;
     // An iterator has a copy of its key, in a buffer that grows by doubling.
-    const uint64_t scan_bytes = longest_key_ > kUsualKeyBytes ? largest_block_ + 2 * longest_key_ : 0;
+    const uint64_t scan_bytes = has_large_blocks ? largest_block_ + 2 * longest_key_ : 0;
     return {{kBoundsProperty, std::to_string(first_bytes_ + last_bytes_)}, {kScanProperty, std::to_string(scan_bytes)}};
   }
 
  private:
+  const size_t urgent_value_bytes_;
   size_t first_bytes_ = 0;
   size_t last_bytes_ = 0;
   size_t longest_key_ = 0;
+  size_t longest_value_ = 0;
   uint64_t largest_block_ = 0;
 };
 
 class BoundCollectors final : public rocksdb::TablePropertiesCollectorFactory {
  public:
+  explicit BoundCollectors(size_t urgent_value_bytes) : urgent_value_bytes_(urgent_value_bytes) {}
+
   const char* Name() const override { return kBoundsProperty; }
-  rocksdb::TablePropertiesCollector* CreateTablePropertiesCollector(Context) override { return new BoundCollector; }
+  rocksdb::TablePropertiesCollector* CreateTablePropertiesCollector(Context table) override {
+    return new BoundCollector(table.level_at_creation == 0 ? urgent_value_bytes_ : SIZE_MAX);
+  }
+
+ private:
+  const size_t urgent_value_bytes_;
 };
 
 // 0 for a table of an older version.
@@ -65,8 +80,8 @@ std::string name_of(const std::string& path) { return std::filesystem::path(path
 
 }  // namespace
 
-std::shared_ptr<rocksdb::TablePropertiesCollectorFactory> TableSizes::bound_collectors() {
-  return std::make_shared<BoundCollectors>();
+std::shared_ptr<rocksdb::TablePropertiesCollectorFactory> TableSizes::bound_collectors(size_t urgent_value_bytes) {
+  return std::make_shared<BoundCollectors>(urgent_value_bytes);
 }
 
 void TableSizes::load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {

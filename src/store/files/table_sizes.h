@@ -31,8 +31,10 @@ class TableSizes final : public rocksdb::EventListener {
     uint64_t by_deleting_directories = 0;
   };
 
-  // Each family needs this for bound_bytes() and scan_bytes().
-  static std::shared_ptr<rocksdb::TablePropertiesCollectorFactory> bound_collectors();
+  // Each family needs this for bound_bytes() and scan_bytes(). A new table with a value of `urgent_value_bytes` is
+  // merged at once, without waiting for further ones.
+  static std::shared_ptr<rocksdb::TablePropertiesCollectorFactory> bound_collectors(
+      size_t urgent_value_bytes = SIZE_MAX);
 
   // Call it once for each family, when the database is open.
   void load(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family);
@@ -45,7 +47,7 @@ class TableSizes final : public rocksdb::EventListener {
   uint64_t overcompressed(const std::string& family) const;
   // See StoreStats.
   uint64_t bound_bytes() const;
-  // What a scan holds because of long keys: a block of each sorted run. It costs one atomic load.
+  // What a scan holds because of long keys or values: a block of each sorted run. It costs one atomic load.
   uint64_t scan_bytes(Scanned family) const { return scan_bytes_[family]; }
   // The largest part of that which a merge of level 0 will end. 0 unless such a merge is due.
   uint64_t unmerged_scan_bytes() const { return unmerged_scan_bytes_; }

@@ -49,6 +49,8 @@ struct StoreOptions {
   // Spends CPU to keep few large values in memory: scans and merges have no buffers for reading ahead (table_files.h),
   // and one merge runs at a time. All stores of a process share the threads for merges, so the latter needs it in all.
   bool saves_memory = false;
+  // For StoreStats::unmerged_scan_bytes in format 1. Large values are merged early, and wait a moment beyond it.
+  uint64_t max_unmerged_scan_bytes = UINT64_MAX;
   size_t many_tables = 512;  // in one column family; beyond it, small ones are joined (tables/small_tables.h)
   size_t block_cache_bytes = 256 << 20;
   size_t recent_bytes = 32 << 20;      // the newest changes, kept in memory for reads slightly in the past and watchers
