@@ -41,6 +41,7 @@
 #include "base/system/socket_buffers.h"
 #include "base/system/tcp_keepalive.h"
 #include "base/url.h"
+#include "gateway_turns.h"
 #include "kvd/settings/durations.h"
 #include "kvd/settings/lists.h"
 #include "kvd/subcommand.h"
@@ -67,6 +68,7 @@ constexpr std::chrono::seconds kLinger{2};
 constexpr unsigned kUnreadMs = 120'000;  // a client that reads nothing for this long is closed
 constexpr size_t kFilesKept = 32;
 constexpr size_t kPieceBytes = 16 << 10;
+constexpr ptrdiff_t kMostHeadLines = 256;  // as at a member
 
 struct Member {
   std::string host;
@@ -121,6 +123,7 @@ class Gateway {
  public:
   Gateway(asio::io_context& io, const GatewaySetup& setup)
       : io_(io),
+        turns_(io),
         retry_delay_(setup.retry_delay_ms),
         only_get_(setup.only_get),
         names_clients_(setup.names_clients),
@@ -176,6 +179,7 @@ class Gateway {
     tcp::socket client;
     tcp::socket member;
     kv::IpAddress client_address{};
+    kv::Origin origin{};
     kv::SocketGuard::Ticket client_ticket{};
     kv::SocketGuard::Ticket member_ticket{};  // what the member sends waits there while the client does not read
     asio::steady_timer client_ended;  // is due when the client has sent everything
@@ -198,6 +202,7 @@ class Gateway {
     error_code error;
     if (connection->client.assign(protocol, accepted.socket(), error)) return;
     connection->client_address = *accepted.client();
+    connection->origin = origin;
     connection->client_ticket = std::move(accepted).release();
     connection->place = places_.add(origin, connection.get());
     asio::co_spawn(io_, serve(std::move(connection)), asio::detached);
@@ -209,6 +214,7 @@ class Gateway {
     error_code ignored;
     kv::keep_tcp_alive(client.native_handle());
     kv::limit_stall(client.native_handle(), kUnreadMs);
+    if (!turns_.try_take()) co_await turns_.async_wait(connection->origin, asio::use_awaitable);
     if (only_get_) {
       co_await serve_one_get(*connection);
     } else if (co_await dial_any(*connection)) {
@@ -233,7 +239,8 @@ class Gateway {
   }
 
   awaitable<void> pass_requests(Connection& connection) {
-    const bool has_ended = co_await copy(connection.client, connection.member, connection.member_ticket);
+    const bool has_ended =
+        co_await copy(connection.origin, connection.client, connection.member, connection.member_ticket);
     if (has_ended && (connection.member_ended || may_close_first())) {
       error_code ignored;
       connection.member.shutdown(tcp::socket::shutdown_send, ignored);
@@ -266,8 +273,9 @@ class Gateway {
   }
 
   // Once the member has closed, a silent client must not keep its two files for ever.
-  static awaitable<void> pass_answers(Connection& connection) {
-    connection.member_ended = co_await copy(connection.member, connection.client, connection.client_ticket);
+  awaitable<void> pass_answers(Connection& connection) {
+    connection.member_ended =
+        co_await copy(connection.origin, connection.member, connection.client, connection.client_ticket);
     error_code ignored;
     connection.client.shutdown(tcp::socket::shutdown_send, ignored);
     asio::steady_timer& client_ended = connection.client_ended;
@@ -296,38 +304,43 @@ class Gateway {
     static constexpr std::string_view kEndOfHead = "\r\n\r\n";
     static constexpr std::string_view kRefusal =
         "HTTP/1.1 501 Not Implemented\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+    static constexpr std::string_view kTooManyLines =
+        "HTTP/1.1 431 Request Header Fields Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
     std::string head;
     asio::steady_timer timer(client.get_executor(), kHeadTimeout);
     co_await (asio::async_read_until(client, asio::dynamic_buffer(head, kPieceBytes), kEndOfHead, kAwait) ||
               timer.async_wait(kAwait));
     const size_t size = head.find(kEndOfHead);
     if (size == std::string::npos) co_return;
-    std::string request = plain_get(head.substr(0, size));
+    head.resize(size);
+    const bool is_short = std::ranges::count(head, '\n') <= kMostHeadLines;
+    std::string request = is_short ? plain_get(head) : "";
     kv::free_memory(head);  // a wait lasts long
     if (request.empty()) {
-      co_await asio::async_write(client, asio::buffer(kRefusal), kAwait);
+      co_await asio::async_write(client, asio::buffer(is_short ? kRefusal : kTooManyLines), kAwait);
       // Closing with an unread body would reset the connection, and the client might lose the answer.
       error_code ignored;
       client.shutdown(tcp::socket::shutdown_send, ignored);
-      co_await (discard(client) || timer.async_wait(kAwait));
+      co_await (discard(connection) || timer.async_wait(kAwait));
       co_return;
     }
     const bool connected = co_await dial_any(connection);
     if (!connected) co_return;
     co_await asio::async_write(member, asio::buffer(request), kAwait);
     kv::free_memory(request);
-    co_await (copy(member, client, connection.client_ticket) || discard(client));
+    co_await (copy(connection.origin, member, client, connection.client_ticket) || discard(connection));
     error_code ignored;
     client.shutdown(tcp::socket::shutdown_send, ignored);
-    co_await (until_sent(client) || discard(client));
+    co_await (until_sent(client) || discard(connection));
   }
 
-  // Until `from` ends.
-  static awaitable<void> discard(tcp::socket& from) {
+  // Until the client ends.
+  awaitable<void> discard(Connection& connection) {
     static std::array<char, kPieceBytes> piece;  // nothing reads it
     while (true) {
-      const auto [error, size] = co_await from.async_read_some(asio::buffer(piece), kAwait);
+      const auto [error, size] = co_await connection.client.async_read_some(asio::buffer(piece), kAwait);
       if (error) co_return;
+      if (!turns_.try_take()) co_await turns_.async_wait(connection.origin, asio::use_awaitable);
     }
   }
 
@@ -425,7 +438,7 @@ class Gateway {
   }
 
   // Until `from` ends. False: one of the two has failed.
-  static awaitable<bool> copy(tcp::socket& from, tcp::socket& to, const kv::SocketGuard::Ticket& of_to) {
+  awaitable<bool> copy(kv::Origin client, tcp::socket& from, tcp::socket& to, const kv::SocketGuard::Ticket& of_to) {
     std::array<char, kPieceBytes> piece;
     while (true) {
       const auto [read_error, size] = co_await from.async_read_some(asio::buffer(piece), kAwait);
@@ -433,10 +446,12 @@ class Gateway {
       const auto [write_error, written] = co_await asio::async_write(to, asio::buffer(piece, size), kAwait);
       if (write_error) co_return false;
       of_to.wrote(written);
+      if (!turns_.try_take()) co_await turns_.async_wait(client, asio::use_awaitable);
     }
   }
 
   asio::io_context& io_;
+  GatewayTurns turns_;
   std::list<kv::Acceptor> acceptors_;
   bool started_ = false;
   bool has_warned_ = false;

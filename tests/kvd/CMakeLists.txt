@@ -1,5 +1,5 @@
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
-kvd_test(kvd_unit_test SOURCES caller_lines_test.cc discovery_test.cc exchange_test.cc hole_guard_test.cc intake_test.cc range_cache_test.cc stream_lag_test.cc watch_shares_test.cc ${CMAKE_SOURCE_DIR}/cmd/kvd/discovery.cc DEPS kv_dns kv_proxy kv_server)
+kvd_test(kvd_unit_test SOURCES caller_lines_test.cc discovery_test.cc exchange_test.cc gateway_turns_test.cc hole_guard_test.cc intake_test.cc range_cache_test.cc stream_lag_test.cc watch_shares_test.cc ${CMAKE_SOURCE_DIR}/cmd/kvd/discovery.cc DEPS kv_dns kv_proxy kv_server)
 target_include_directories(kvd_unit_test PRIVATE ${CMAKE_SOURCE_DIR}/cmd/kvd)
 add_test(NAME kvd_cli COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/cli_test.py $<TARGET_FILE:kvd>)
 add_test(NAME kvd_data_dir COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/data_dir_test.py $<TARGET_FILE:kvd>

@@ -146,6 +146,7 @@ class Proxy(Case):
                         b"PUT /v2/keys/a?value=1 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
             self.assertIn(b"etcdserver", answers.read())
         self.assertEqual(ask(proxy, "GET", "/v2/keys/a?quorum=true")[0], 404)
+        self.assertEqual(ask(proxy, "GET", "/version", headers={f"x{number}": "" for number in range(300)})[0], 431)
 
     def test_what_it_cannot_do_is_refused(self):
         self.assertIn("--proxy needs members", self.refusal("alone", "--proxy=on"))
