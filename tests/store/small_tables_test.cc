@@ -5,9 +5,13 @@
 
 #include <algorithm>
 #include <array>
+#include <fstream>
+#include <latch>
+#include <thread>
 
 #include "database_in_tests.h"
 #include "harness/eventually.h"
+#include "store/files/database_options.h"
 #include "store/files/row_iterator.h"
 #include "store/files/table_sizes.h"
 #include "temp_store.h"
@@ -32,7 +36,7 @@ rocksdb::ColumnFamilyMetaData family_of(const std::vector<uint64_t>& sizes, int 
 
 std::string chosen_from(const rocksdb::ColumnFamilyMetaData& family, const std::set<uint64_t>& left_out = {}) {
   const auto join = SmallTables::choose(family, left_out);
-  return join ? join->tables.front() + " to " + join->tables.back() : "none";
+  return join ? join->tables.front().name + " to " + join->tables.back().name : "none";
 }
 
 TEST(SmallTables, The_smallest_neighbours_are_chosen) {
@@ -101,6 +105,72 @@ TEST_F(JoinedTables, Include_those_of_an_earlier_run) {
   open(/*many_tables=*/30);
   EXPECT_TRUE(harness::eventually([&] { return tables() <= 30; })) << tables();
   expect_all_rows();
+}
+
+TEST_F(JoinedTables, A_damaged_one_is_left_alone) {
+  open(/*many_tables=*/SIZE_MAX);
+  flush_ascending_rows();
+  rocksdb::ColumnFamilyMetaData family;
+  DatabaseInTests::rocksdb(*database_).GetColumnFamilyMetaData(database_->history(), &family);
+  const auto& level = *std::ranges::max_element(family.levels, {}, [](const auto& one) { return one.files.size(); });
+  const std::string path = level.files[40].db_path + level.files[40].name;
+  std::fstream(path).seekp(5).write("damage", 6);
+  open(/*many_tables=*/0);
+  EXPECT_TRUE(harness::eventually([&] { return tables() <= 2 * kPerJoin + 5; })) << tables();
+  EXPECT_TRUE(std::filesystem::exists(path));
+  rocksdb::WriteBatch batch;
+  batch.Put(database_->history(), "2000", "value");
+  EXPECT_TRUE(database_->write(&batch).ok());
+  EXPECT_TRUE(database_->flush().ok());
+}
+
+// Holds up the merge that its owner runs.
+struct HeldMerge final : rocksdb::EventListener {
+  void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo&) override {
+    if (std::this_thread::get_id() != owner) return;
+    has_begun.count_down();
+    may_end.wait();
+  }
+
+  std::atomic<std::thread::id> owner;
+  std::latch has_begun{1}, may_end{1};
+};
+
+// The last step of a defragmentation is such a merge too.
+TEST(MergeWithinALevel, No_new_table_is_moved_between_its_tables) {
+  TempDir directory;
+  const StoreOptions options{.path = directory.path()};
+  rocksdb::Options head(state_options(options, /*for_reading=*/false), state_families(options, nullptr)[1].options);
+  const auto held = std::make_shared<HeldMerge>();
+  head.listeners = {held};
+  rocksdb::DB* opened = nullptr;
+  ASSERT_TRUE(rocksdb::DB::Open(head, options.path, &opened).ok());
+  const std::unique_ptr<rocksdb::DB> db(opened);
+  const auto add_table = [&](const std::string& key) {
+    EXPECT_TRUE(db->Put({}, key, "value").ok() && db->Flush({}).ok());
+  };
+  const auto merge_level = [&](int level) {
+    rocksdb::ColumnFamilyMetaData family;
+    db->GetColumnFamilyMetaData(&family);
+    std::vector<std::string> names;
+    for (const auto& table : family.levels[level].files) names.push_back(table.name);
+    EXPECT_TRUE(db->CompactFiles({}, names, head.num_levels - 1).ok());
+  };
+  for (const char* key : {"a", "z"}) {
+    add_table(key);
+    merge_level(0);
+  }
+  std::jthread merge([&] {
+    held->owner = std::this_thread::get_id();
+    merge_level(head.num_levels - 1);
+  });
+  held->has_begun.wait();
+  constexpr int kNewTables = 16;  // so many that RocksDB begins a second merge
+  for (int i = 0; i < kNewTables; ++i) add_table("m" + std::to_string(i));
+  held->may_end.count_down();
+  merge.join();
+  std::string value;
+  for (const char* key : {"a", "m0", "m15", "z"}) EXPECT_TRUE(db->Get({}, key, &value).ok()) << key;
 }
 
 // Each job makes one table with one row.

@@ -28,6 +28,7 @@
 #include "store/files/read_limit.h"
 #include "store/files/row_iterator.h"
 #include "store/files/store_metrics.h"
+#include "store/files/table_check.h"
 #include "store/files/table_files.h"
 #include "store/files/table_sizes.h"
 #include "store/files/watched_files.h"
@@ -251,7 +252,12 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   database->throttle_ = std::make_shared<Throttle>();
   database->flush_gate_ = std::make_shared<FlushGate>();
   database->merge_pauses_ = std::make_shared<MergePauses>();
-  database->small_tables_ = std::make_shared<SmallTables>(options.many_tables);
+  database->small_tables_ = std::make_shared<SmallTables>(options.many_tables, [](const std::string& table) {
+    const Status verified = verify_table(table);
+    if (!verified.ok())
+      log_error("can't read the state; if this goes on, replace this member", {{"error", verified.text()}});
+    return verified.ok();
+  });
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
                        database->merge_pauses_,   database->throttle_,    merge_guard,
@@ -292,7 +298,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
       // History has most of the tables, and only a quota needs their sizes.
       if (options.has_quota || family != database->history()) database->table_sizes_->load(*db, family);
     }
-    database->small_tables_->start(*db, handles);
+    if (options.many_tables != SIZE_MAX) database->small_tables_->start(*db, handles);
   }
   database->least_free_bytes_ = options.least_free_bytes;
   database->shared_tables_ = options.shared_tables;
@@ -390,7 +396,8 @@ void Database::wait_for_memory(size_t bytes) const {
   if (bytes < kLargeBytes) return;
   const auto end = std::chrono::steady_clock::now() + MemoryBrake::kLongestPause;
   const auto is_behind = [&] {
-    if (unmerged_scan_bytes() > max_unmerged_scan_bytes_ && !may_use_format_2()) return true;
+    const bool has_backlog = unmerged_scan_bytes() > max_unmerged_scan_bytes_ && !may_use_format_2();
+    if (has_backlog && property(head(), "rocksdb.num-running-compactions") > 0) return true;
     return MemoryBrake::global().unclaimed_bytes() < bytes && is_flushing();
   };
   while (is_behind() && std::chrono::steady_clock::now() < end)

@@ -43,6 +43,13 @@ std::shared_ptr<rocksdb::Cache> block_cache(size_t bytes) {
   return rocksdb::NewLRUCache(bytes, /*num_shard_bits=*/std::countr_zero(shards));
 }
 
+// The list turns off a shortcut of RocksDB 7.8. That moves a new table between the tables of a running merge within
+// their level, and an assertion ends the process. Joins and defragmentations are such merges.
+void set_compression(rocksdb::ColumnFamilyOptions& family, rocksdb::CompressionType type) {
+  family.compression = type;
+  family.compression_per_level = {type};
+}
+
 rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::shared_ptr<rocksdb::Cache>& cache) {
   rocksdb::ColumnFamilyOptions cf;
   // Database::write() begins a flush of all families long before one of them would flush by itself.
@@ -50,7 +57,7 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   // One is filled while at most two wait for the disk. After that, writes wait.
   cf.max_write_buffer_number = 3;
   cf.arena_block_size = std::clamp<size_t>(o.write_buffer_bytes / 64, 4 << 10, 1 << 20);
-  cf.compression = rocksdb::kLZ4Compression;
+  set_compression(cf, rocksdb::kLZ4Compression);
   cf.level_compaction_dynamic_level_bytes = true;
   cf.level0_stop_writes_trigger = MergePauses::kAnyNumberOfTables;
   cf.hard_pending_compaction_bytes_limit = 0;  // none, for the same reason
@@ -128,7 +135,7 @@ std::vector<rocksdb::ColumnFamilyDescriptor> state_families(const StoreOptions& 
   head.memtable_whole_key_filtering = true;
   head.memtable_prefix_bloom_size_ratio = 0.02 / kMemtableRoom;
   // Reads of scattered keys miss a small cache, and would then decompress a block for each key: 40 % more CPU.
-  head.compression = rocksdb::kNoCompression;
+  set_compression(head, rocksdb::kNoCompression);
   head.memtable_factory = tree_memtables();
   // Each flush covers the whole key space, so merging it rewrites the whole next level.
   head.level0_file_num_compaction_trigger = kHeadTablesPerMerge;

@@ -51,7 +51,7 @@ struct StoreOptions {
   bool saves_memory = false;
   // For StoreStats::unmerged_scan_bytes in format 1. Large values are merged early, and wait a moment beyond it.
   uint64_t max_unmerged_scan_bytes = UINT64_MAX;
-  size_t many_tables = 512;  // in one column family; beyond it, small ones are joined (tables/small_tables.h)
+  size_t many_tables = SIZE_MAX;  // in one column family; beyond it, small ones are joined (tables/small_tables.h)
   size_t block_cache_bytes = 256 << 20;
   size_t recent_bytes = 32 << 20;      // the newest changes, kept in memory for reads slightly in the past and watchers
   size_t head_cache_bytes = 32 << 20;  // what the apply thread caches of keys, without their values

@@ -1,10 +1,26 @@
 #include "store/tables/small_tables.h"
 
-#include <utility>
+#include <cstdlib>
 
+#include "base/log.h"
 #include "base/system/thread.h"
+#include "store/tables/merge_guard.h"
 
 namespace kv::store {
+namespace {
+
+// A list of the tables would copy their first and last keys.
+size_t count_tables(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
+  size_t tables = 0;
+  std::string number;
+  for (int level = 0;
+       db.GetProperty(family, rocksdb::DB::Properties::kNumFilesAtLevelPrefix + std::to_string(level), &number);
+       ++level)
+    tables += std::strtoull(number.c_str(), nullptr, 10);
+  return tables;
+}
+
+}  // namespace
 
 std::optional<SmallTables::Join> SmallTables::choose(const rocksdb::ColumnFamilyMetaData& family,
                                                      const std::set<uint64_t>& left_out) {
@@ -25,8 +41,7 @@ std::optional<SmallTables::Join> SmallTables::choose(const rocksdb::ColumnFamily
       if (last - first == kTablesPerJoin) bytes -= tables[first++].size;
       if (last - first + 1 < kTablesPerJoin || bytes >= best_bytes) continue;
       best_bytes = bytes;
-      best = Join{.level = level.level};
-      for (size_t i = first; i <= last; ++i) best->tables.push_back(tables[i].name);
+      best = Join{.level = level.level, .tables = {&tables[first], &tables[last] + 1}};
     }
   }
   return best;
@@ -58,22 +73,38 @@ bool SmallTables::wait_for_small_tables(const std::stop_token& stop) {
 }
 
 bool SmallTables::join_some(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
-  std::optional<Join> join;
-  {
+  if (has_failed_ || count_tables(db, family) <= many_tables_) return false;
+  if (db.GetOptions(family).disable_auto_compactions) return false;  // the disk is too full
+  // After a failed sync, the MANIFEST may or may not name the new table. RocksDB's own merges then keep all files, but
+  // CompactFiles() would delete that table.
+  if (!db.DisableFileDeletions().ok()) return false;
+  const std::optional<Join> join = [&] {
     rocksdb::ColumnFamilyMetaData tables;
     db.GetColumnFamilyMetaData(family, &tables);
-    if (tables.file_count > many_tables_) join = choose(tables, cut_on_purpose_);
+    return choose(tables, left_out_);
+  }();
+  const bool goes_on = join && carry_out(*join, db, family);
+  if (!has_failed_) db.EnableFileDeletions(/*force=*/false).PermitUncheckedError();
+  return goes_on;
+}
+
+bool SmallTables::carry_out(const Join& join, rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
+  std::vector<std::string> names;
+  for (const rocksdb::SstFileMetaData& table : join.tables) {
+    if (!is_sound_(table.db_path + table.name)) return left_out_.insert(table.file_number).second;
+    names.push_back(table.name);
   }
-  if (!join) return false;
   rocksdb::CompactionOptions options;
   options.compression = rocksdb::kDisableCompressionOption;  // that of the family
   rocksdb::CompactionJobInfo merge{};
-  // It fails if another merge has taken one of the tables meanwhile. RocksDB handles errors of the disk itself.
-  merge.status = db.CompactFiles(options, family, join->tables, join->level, /*output_path_id=*/-1, nullptr, &merge);
+  // It is refused if another merge has taken one of the tables meanwhile.
+  merge.status = db.CompactFiles(options, family, names, join.level, /*output_path_id=*/-1, nullptr, &merge);
   // RocksDB tells its listeners of the new tables, but not of the end.
   for (const auto& listener : db.GetDBOptions().listeners) listener->OnCompactionCompleted(&db, merge);
   if (merge.output_file_infos.size() > kTablesPerJoin / 2)
-    for (const auto& table : merge.output_file_infos) cut_on_purpose_.insert(table.file_number);
+    for (const auto& table : merge.output_file_infos) left_out_.insert(table.file_number);
+  has_failed_ = (merge.status.IsIOError() || merge.status.IsCorruption()) && !is_abandoned_merge(merge.status);
+  if (has_failed_) log_error("state: failed to join small tables", {{"error", merge.status.ToString()}});
   return merge.status.ok();
 }
 

@@ -11,6 +11,7 @@
 #include <condition_variable>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -18,6 +19,7 @@
 #include <stop_token>
 #include <string>
 #include <thread>
+#include <utility>
 #include <vector>
 
 namespace kv::store {
@@ -30,14 +32,16 @@ class SmallTables final : public rocksdb::EventListener {
 
   struct Join {
     int level = 0;
-    std::vector<std::string> tables;
+    std::vector<rocksdb::SstFileMetaData> tables;
   };
   // The neighbours that are smallest together, so that each byte is rewritten only a few times. It leaves out level 0,
   // tables that are being merged, and those with a number in `left_out`.
   static std::optional<Join> choose(const rocksdb::ColumnFamilyMetaData& family, const std::set<uint64_t>& left_out);
 
-  // Nothing is joined in a family with up to `many_tables`.
-  explicit SmallTables(size_t many_tables) : many_tables_(many_tables) {}
+  // Nothing is joined in a family with up to `many_tables`. `is_sound` checks the table at a path. A damaged one is
+  // left alone: RocksDB would take no further write after a merge has met it.
+  SmallTables(size_t many_tables, std::function<bool(const std::string&)> is_sound)
+      : many_tables_(many_tables), is_sound_(std::move(is_sound)) {}
 
   // `db` must outlive stop(). Its listeners are told of each join as of any merge.
   void start(rocksdb::DB& db, std::vector<rocksdb::ColumnFamilyHandle*> families);
@@ -50,10 +54,14 @@ class SmallTables final : public rocksdb::EventListener {
   bool wait_for_small_tables(const std::stop_token& stop);
   // False: there was nothing to do, or it failed.
   bool join_some(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family);
+  bool carry_out(const Join& join, rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family);
 
   const size_t many_tables_;
-  std::set<uint64_t> cut_on_purpose_;  // tables that a join did not make fewer (table_cuts.h); the thread's own
-  std::mutex mutex_;                   // guards the next two
+  const std::function<bool(const std::string&)> is_sound_;
+  // Damaged tables, and those that a join did not make fewer (table_cuts.h). This and the next are the thread's own.
+  std::set<uint64_t> left_out_;
+  bool has_failed_ = false;
+  std::mutex mutex_;  // guards the next two
   std::condition_variable_any wake_;
   size_t new_tables_ = kTablesPerJoin;  // small ones since the last look; the first look is for those of earlier runs
   std::jthread thread_;
