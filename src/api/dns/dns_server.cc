@@ -14,6 +14,7 @@
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/write.hpp>
 #include <chrono>
+#include <concepts>
 #include <cstring>
 #include <functional>
 #include <optional>
@@ -49,6 +50,7 @@ constexpr size_t kMaxUnderWay = 16;        // questions with long reads; a clien
 constexpr size_t kSparePlaces = 4;         // of these, for hosts that have none
 constexpr size_t kMaxWaiting = 256;        // questions
 constexpr size_t kMaxWaitingForDisk = 256;  // further questions, whose reads are short; a network gets half
+constexpr auto kSlice = std::chrono::milliseconds(1);  // of answering; a socket is read for three times as long
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);
 constexpr auto kPatience = std::chrono::seconds(10);
 
@@ -106,7 +108,8 @@ class Answers {
         queries_(Metrics::global().counter("kvd_dns_queries_total", "Questions that the DNS listener has answered.")) {}
 
   // Replies later, from any thread. Drops `reply` if the bytes are not valid, or its host has too many waiting.
-  void ask(std::string_view bytes, const Origin& asker, bool by_udp, Reply reply) {
+  template <std::convertible_to<Reply> Function>  // in a flood, most are dropped before they allocate
+  void ask(std::string_view bytes, const Origin& asker, bool by_udp, Function reply) {
     if (waiting_.size() >= kMaxWaiting && !waiting_.take_from_busier_than(asker)) return;
     auto query = parse_query(bytes);
     if (!query) return;
@@ -131,17 +134,25 @@ class Answers {
   }
 
   // A turn lasts as long as the slowest of the recent questions. So hosts get equal time, not equally many answers.
+  // It goes on in slices, and the sockets are emptied between them: the kernel would drop questions of any host.
   void give_turn() {
     constexpr std::chrono::milliseconds kLongestTurn{20};
-    turn_ -= turn_ / 16;
+    std::optional<Question> next = left_of_turn_.count() > 0 ? waiting_.take_more_of(has_turn_) : std::nullopt;
+    if (!next) {
+      next = waiting_.take_next();
+      has_turn_ = next->asker;
+      left_of_turn_ = turn_ -= turn_ / 16;
+    }
     auto now = std::chrono::steady_clock::now();
-    const auto end = now + turn_;
-    for (std::optional next = waiting_.take_next(); next; next = waiting_.take_more_of(next->asker)) {
+    const auto end = now + std::min<std::chrono::nanoseconds>(left_of_turn_, kSlice);
+    for (; next; next = waiting_.take_more_of(has_turn_)) {
       answer(*next);
       const auto began = std::exchange(now, std::chrono::steady_clock::now());
       turn_ = std::clamp<std::chrono::nanoseconds>(now - began, turn_, kLongestTurn);
+      left_of_turn_ -= now - began;
       if (now >= end) break;
     }
+    if (!next) left_of_turn_ = {};
     if (!waiting_.empty()) give_turn_soon();
   }
 
@@ -194,6 +205,8 @@ class Answers {
   std::vector<Place> waiting_for_disk_;
   ByOrigin<Question> waiting_;  // give_turn() is posted while there are any
   std::chrono::nanoseconds turn_{0};
+  Origin has_turn_;
+  std::chrono::nanoseconds left_of_turn_{0};
 };
 
 // Whom a datagram came from, and which of this host's addresses it went to. The answer must come from that one, or the
@@ -261,22 +274,31 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
   }
 
  private:
+  static constexpr size_t kBatch = 32;  // datagrams in one system call
+
   void serve() {
-    for (size_t taken = 0; taken < kMaxWaiting && take_in();) ++taken;
+    const auto end = std::chrono::steady_clock::now() + 3 * kSlice;
+    while (take_in() && std::chrono::steady_clock::now() < end) continue;
     receive();
   }
 
-  // False: the socket has no datagram.
+  // False: the socket has no further datagram.
   bool take_in() {
-    ReturnPath path;
-    iovec data{buffer_.data(), buffer_.size()};
-    msghdr header = path.header(&data);
-    const ssize_t size = ::recvmsg(socket_.native_handle(), &header, 0);
-    if (size < 0) return false;
-    path.take(header);
-    answers_.ask({buffer_.data(), static_cast<size_t>(size)}, path.origin(), /*by_udp=*/true,
-                 [self = shared_from_this(), path](std::string bytes) { self->send(std::move(bytes), path); });
-    return true;
+    std::array<ReturnPath, kBatch> paths;
+    std::array<iovec, kBatch> data;
+    std::array<mmsghdr, kBatch> messages;
+    for (size_t i = 0; i < kBatch; ++i) {
+      data[i] = {buffers_[i].data(), buffers_[i].size()};
+      messages[i].msg_hdr = paths[i].header(&data[i]);
+    }
+    const int count = ::recvmmsg(socket_.native_handle(), messages.data(), kBatch, 0, nullptr);
+    for (size_t i = 0; std::cmp_less(i, count); ++i) {
+      paths[i].take(messages[i].msg_hdr);
+      answers_.ask(
+          {buffers_[i].data(), messages[i].msg_len}, paths[i].origin(), /*by_udp=*/true,
+          [self = shared_from_this(), path = paths[i]](std::string bytes) { self->send(std::move(bytes), path); });
+    }
+    return std::cmp_equal(count, kBatch);
   }
 
   // Any thread. A full buffer loses the answer, and the client asks again.
@@ -290,7 +312,7 @@ class UdpListener : public std::enable_shared_from_this<UdpListener> {
 
   udp::socket socket_;
   Answers& answers_;
-  std::array<char, kMaxQuestionBytes> buffer_{};
+  std::array<std::array<char, kMaxQuestionBytes>, kBatch> buffers_;
 };
 
 // One question after the other, each with its length in front.
