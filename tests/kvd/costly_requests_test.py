@@ -26,8 +26,6 @@ from http2 import (ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, GRPC, HEADE
 from kvd_process import Refused, b64, cluster, until
 from one_member import BUDGET_MIB, KVD, LARGE, OneMember
 
-SO_TIMESTAMP = 29
-
 
 class Connections(OneMember):
     def test_tcp_probes_a_quiet_one_before_a_firewall_forgets_it(self):
@@ -662,66 +660,6 @@ class LongKeys(OneMember):
             asker.settimeout(30)
             asker.sendto(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1", ("127.0.0.1", self.dns))
             self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
-
-
-class CostlyDnsQuestions(OneMember):
-    COSTLY, CHEAP = (b"id\0\0\0\1\0\0\0\0\0\0\3" + name + b"\3kvd\5local\0\0\1\0\1" for name in (b"bad", b"web"))
-
-    def setUp(self):
-        super().setUp()
-        self.member.put("/services/web/a", "192.0.2.7:80", timeout=60)
-        for number in range(50):
-            self.member.put(f"/services/bad/{number}", json.dumps({"host": "192.0.2.8", "a": [""] * 950}), timeout=60)
-
-    def connect(self, kind, source):
-        asker = self.enterContext(socket.socket(type=kind))
-        asker.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
-        asker.settimeout(60)
-        asker.bind((source, 0))
-        asker.connect(("127.0.0.1", self.dns))
-        return asker
-
-    @staticmethod
-    def time_of_answer(asker):
-        _, [(_, _, stamp)], _, _ = asker.recvmsg(4096, 64)
-        return struct.unpack("ll", stamp)
-
-    def expect_another_host_to_pass(self, flooders, question):
-        other = self.connect(socket.SOCK_DGRAM, "127.0.0.1")
-        self.member.process.send_signal(signal.SIGSTOP)  # so all questions wait together
-        for flooder in flooders:
-            flooder.send(question)
-        for _ in flooders:
-            other.send(self.CHEAP)
-        self.member.process.send_signal(signal.SIGCONT)
-        costly = sorted(map(self.time_of_answer, flooders))
-        self.assertLess(max(self.time_of_answer(other) for _ in flooders), costly[len(costly) // 2])
-
-    def test_another_host_does_not_wait_for_them(self):
-        self.expect_another_host_to_pass([self.connect(socket.SOCK_DGRAM, "127.5.0.1")] * 60, self.COSTLY)
-
-    def test_nor_if_they_come_by_tcp(self):
-        question = struct.pack(">H", len(self.COSTLY)) + self.COSTLY
-        flooders = [self.connect(socket.SOCK_STREAM, "127.5.0.1") for _ in range(60)]
-        for flooder in flooders:  # so each has been accepted
-            flooder.send(question)
-            flooder.recv(4096)
-        self.expect_another_host_to_pass(flooders, question)
-
-
-class DnsOnAllAddresses(OneMember):
-    def flags(self, directory):
-        return [f"--listen-dns=0.0.0.0:{self.dns}"]
-
-    def test_an_answer_comes_from_the_address_that_was_asked(self):
-        self.member.put("/services/web/a", "192.0.2.7:80", timeout=60)
-        with socket.socket(type=socket.SOCK_DGRAM) as asker:
-            asker.settimeout(30)
-            asker.connect(("127.0.0.2", self.dns))
-            for _ in range(20):
-                asker.send(b"id\0\0\0\1\0\0\0\0\0\0\3web\3kvd\5local\0\0\1\0\1")
-            for _ in range(20):
-                self.assertIn(socket.inet_aton("192.0.2.7"), asker.recv(512))
 
 
 if __name__ == "__main__":

@@ -46,51 +46,63 @@ constexpr size_t kMaxTcpBytes = UINT16_MAX;
 constexpr size_t kMaxQuestionBytes = 4096;  // they are parsed before their turn
 constexpr size_t kMaxConnections = 64;
 constexpr size_t kMaxReadBytes = 8 << 20;  // that all questions together may hold
-constexpr size_t kMaxUnderWay = 16;        // questions with long reads; a client whose packet is dropped asks again
+constexpr size_t kMaxUnderWay = 16;        // questions with long reads
 constexpr size_t kSparePlaces = 4;         // of these, for hosts that have none
-constexpr size_t kMaxWaiting = 256;        // questions
+constexpr size_t kMaxWaiting = 256;        // questions; as many again wait for one of those places
 constexpr size_t kMaxWaitingForDisk = 256;  // further questions, whose reads are short; a network gets half
 constexpr auto kSlice = std::chrono::milliseconds(1);  // of answering; a socket is read for three times as long
+constexpr auto kLongestWaitForPlace = std::chrono::seconds(2);  // a resolver has asked again by then
 constexpr auto kAcceptPause = std::chrono::milliseconds(100);
 constexpr auto kPatience = std::chrono::seconds(10);
 
 using Reply = std::function<void(std::string)>;
 
+struct Question {
+  Query query;
+  Origin asker;
+  bool by_udp;
+  Reply reply;
+
+  void answer(const Answer& found) const {
+    const size_t max_bytes =
+        by_udp ? std::clamp<size_t>(query.edns_bytes.value_or(0), kPlainUdpBytes, kMaxUdpBytes) : kMaxTcpBytes;
+    reply(encode(query, found, max_bytes));
+  }
+  void fail() const { answer({.outcome = Outcome::kServerFailure}); }
+  // A client whose packet is dropped asks again.
+  void turn_away() const {
+    if (!by_udp) fail();
+  }
+};
+
 // A question whose keys are being read.
 struct OpenQuestion {
   server::Member& member;
   std::shared_ptr<const std::vector<Zone>> zones;
-  Query query;
-  size_t max_bytes;
-  Reply reply;
+  Question question;
   std::shared_ptr<MemoryBudget> memory;
-  Origin asker;
-  bool by_udp;
-  bool has_place = false;  // one of kMaxUnderWay; without one, only short reads are made
-  bool may_wait = false;   // it has that, or one of kMaxWaitingForDisk
-  Lookup lookup{*zones, query};
-
-  void turn_away() const {
-    if (!by_udp) fail();
-  }
-  void fail() const { reply(encode(query, {.outcome = Outcome::kServerFailure}, max_bytes)); }
+  std::function<void(Question)> needs_place;  // any thread
+  bool has_place = false;                     // one of kMaxUnderWay; without one, only short reads are made
+  bool may_wait = false;                      // it has that, or one of kMaxWaitingForDisk
+  Lookup lookup{*zones, question.query};
 };
 
 // Reads on until the lookup is over, and then replies.
 void pursue(const std::shared_ptr<OpenQuestion>& open) {
-  if (open->member.replays_log()) return open->fail();  // resolvers would keep an NXDOMAIN
+  if (open->member.replays_log()) return open->question.fail();  // resolvers would keep an NXDOMAIN
   auto request = open->lookup.next();
-  if (!request) return open->reply(encode(open->query, open->lookup.answer(), open->max_bytes));
+  if (!request) return open->question.answer(open->lookup.answer());
   // For long reads, all questions count as one caller that has a connection for each host.
   const auto call = OwnCall::of_member();
   call->memory = open->memory.get();
-  call->connection = keyed_hash(open->asker.network, open->asker.host) | uint64_t{1} << 63;
+  call->connection = keyed_hash(open->question.asker.network, open->question.asker.host) | uint64_t{1} << 63;
   call->only_short = !open->has_place;
   // A cancelled call is still answered if its read is short and in memory, but it joins no line.
   if (!open->may_wait) call->cancel();
   open->member.txn(call, std::make_unique<etcdserverpb::TxnRequest>(*std::move(request)),
                    [open](const Status& status, etcdserverpb::TxnResponse&& response) {
-                     if (!status.ok()) return open->has_place ? open->fail() : open->turn_away();
+                     if (!status.ok())
+                       return open->has_place ? open->question.fail() : open->needs_place(open->question);
                      open->lookup.take(response);
                      response = {};  // the next read may be answered within this call
                      pursue(open);
@@ -103,6 +115,7 @@ class Answers {
  public:
   Answers(asio::io_context& context, server::Member& member, std::vector<Zone> zones)
       : context_(context),
+        next_look_(context),
         member_(member),
         zones_(std::make_shared<const std::vector<Zone>>(std::move(zones))),
         queries_(Metrics::global().counter("kvd_dns_queries_total", "Questions that the DNS listener has answered.")) {}
@@ -118,11 +131,9 @@ class Answers {
   }
 
  private:
-  struct Question {
-    Query query;
-    Origin asker;
-    bool by_udp;
-    Reply reply;
+  struct Placeless {
+    Question question;
+    std::chrono::steady_clock::time_point until;
   };
   struct Place {
     Origin asker;
@@ -157,23 +168,60 @@ class Answers {
   }
 
   void answer(const Question& question) {
-    const auto& [query, asker, by_udp, reply] = question;
+    const Query& query = question.query;
     queries_.add();
-    const size_t max_bytes =
-        by_udp ? std::clamp<size_t>(query.edns_bytes.value_or(0), kPlainUdpBytes, kMaxUdpBytes) : kMaxTcpBytes;
-    if (query.problem != Outcome::kOk) return reply(encode(query, {.outcome = query.problem}, max_bytes));
-    if (zone_of(*zones_, query.name) == nullptr) return reply(encode(query, {.outcome = Outcome::kRefused}, max_bytes));
-    const auto open =
-        std::make_shared<OpenQuestion>(OpenQuestion{member_, zones_, query, max_bytes, reply, memory_, asker, by_udp});
-    open->has_place = has_place_for(asker, open->lookup.is_wide());
-    if (open->has_place) {
-      places_.push_back({asker, open});
-    } else if (open->lookup.is_wide()) {
-      return open->turn_away();
-    }
-    open->may_wait = open->has_place || may_wait_for_disk(asker);
-    if (open->may_wait && !open->has_place) waiting_for_disk_.push_back({asker, open});
+    if (query.problem != Outcome::kOk) return question.answer({.outcome = query.problem});
+    if (zone_of(*zones_, query.name) == nullptr) return question.answer({.outcome = Outcome::kRefused});
+    const auto open = make_open(question);
+    if (has_place_for(question.asker, open->lookup.is_wide())) return pursue_with_place(open);
+    if (open->lookup.is_wide()) return wait_for_place(question);
+    open->may_wait = may_wait_for_disk(question.asker);
+    if (open->may_wait) waiting_for_disk_.push_back({question.asker, open});
     pursue(open);
+  }
+
+  std::shared_ptr<OpenQuestion> make_open(Question question) {
+    const auto needs_place = [this, &context = context_](Question same) {
+      asio::post(context, [this, same = std::move(same)]() mutable { wait_for_place(std::move(same)); });
+    };
+    return std::make_shared<OpenQuestion>(OpenQuestion{member_, zones_, std::move(question), memory_, needs_place});
+  }
+
+  void pursue_with_place(const std::shared_ptr<OpenQuestion>& open) {
+    open->has_place = open->may_wait = true;
+    places_.push_back({open->question.asker, open});
+    pursue(open);
+  }
+
+  // Otherwise a free place would go to the next packet, and so to a flood.
+  void wait_for_place(Question question) {
+    const Origin asker = question.asker;
+    if (waiting_for_place_.size() >= kMaxWaiting) {
+      const std::optional<Placeless> other = waiting_for_place_.take_from_busier_than(asker);
+      if (!other) return question.turn_away();
+      other->question.turn_away();
+    }
+    if (waiting_for_place_.empty()) give_places_soon();
+    waiting_for_place_.add(asker, {std::move(question), std::chrono::steady_clock::now() + kLongestWaitForPlace});
+  }
+
+  void give_places_soon() {
+    next_look_.expires_after(kSlice);
+    next_look_.async_wait([this](error_code cancelled) {
+      if (!cancelled) give_places();
+    });
+  }
+
+  void give_places() {
+    const auto now = std::chrono::steady_clock::now();
+    while (!waiting_for_place_.empty() && std::chrono::steady_clock::now() < now + kSlice) {
+      forget_free_places();
+      const bool is_late = waiting_for_place_.next().until < now;
+      if (!is_late && places_.size() >= kMaxUnderWay - kSparePlaces) break;
+      Question next = waiting_for_place_.take_next().question;
+      is_late ? next.turn_away() : pursue_with_place(make_open(std::move(next)));
+    }
+    if (!waiting_for_place_.empty()) give_places_soon();
   }
 
   bool may_wait_for_disk(const Origin& asker) {
@@ -183,9 +231,14 @@ class Answers {
     return waiting_for_disk_.size() + static_cast<size_t>(of_network) < kMaxWaitingForDisk;
   }
 
+  void forget_free_places() {
+    std::erase_if(places_, [](const Place& place) { return place.question.expired(); });
+  }
+
   // Wide searches take longest, and must leave room for others.
   bool has_place_for(const Origin& asker, bool is_wide) {
-    std::erase_if(places_, [](const Place& place) { return place.question.expired(); });
+    if (!waiting_for_place_.empty()) return false;
+    forget_free_places();
     const size_t shared = is_wide ? kMaxUnderWay / 2 : kMaxUnderWay - kSparePlaces;
     size_t of_host = 0, of_network = 0;
     for (const Place& place : places_) {
@@ -197,12 +250,14 @@ class Answers {
   }
 
   asio::io_context& context_;
+  asio::steady_timer next_look_;  // at the places; it runs while questions wait for one
   server::Member& member_;
   const std::shared_ptr<const std::vector<Zone>> zones_;
   Counter& queries_;
   const std::shared_ptr<MemoryBudget> memory_ = std::make_shared<MemoryBudget>(kMaxReadBytes);
   std::vector<Place> places_;
   std::vector<Place> waiting_for_disk_;
+  ByOrigin<Placeless> waiting_for_place_;
   ByOrigin<Question> waiting_;  // give_turn() is posted while there are any
   std::chrono::nanoseconds turn_{0};
   Origin has_turn_;
