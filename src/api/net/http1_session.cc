@@ -512,8 +512,13 @@ bool Http1Session::refill() {
       char size[2 * sizeof(size_t) + 1];
       std::snprintf(size, sizeof size, "%zx", piece.size());
       output_ = std::string(size) + "\r\n";
-      output_.reserve(output_.size() + piece.size() + 2);  // the line's end must not double it
-      output_ += piece;
+      const size_t chunk_bytes = output_.size() + piece.size() + 2;
+      if (piece.capacity() >= chunk_bytes) {  // a copy may take many megabytes
+        output_ = std::move(piece.insert(0, output_));
+      } else {
+        output_.reserve(chunk_bytes);  // the line's end must not double it
+        output_ += piece;
+      }
       output_ += "\r\n";
     } else {
       output_ = std::move(piece);

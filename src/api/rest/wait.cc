@@ -47,6 +47,14 @@ void set_expiry(int64_t expires_at_ms, int64_t now_ms, kvdpb::Node* node) {
   node->set_ttl_s(std::max<int64_t>((expires_at_ms - now_ms + 999) / 1000, 0));
 }
 
+// Escapes can make it six times as long as its values. So a long one is allocated once, with room for its framing.
+std::string json_of(const kvdpb::NodeResponse& told) {
+  constexpr size_t kLongBytes = 16 << 10, kFramingBytes = 256;
+  if (told.node().value().size() + told.prev_node().value().size() < kLongBytes) return node_answer(told);
+  const size_t bytes = node_bytes_at_most(told.node()) + node_bytes_at_most(told.prev_node()) + kFramingBytes;
+  return node_answer(told, /*without_nodes=*/false, bytes);
+}
+
 // What a wait for one answer has learnt of a revision. A large one arrives in fragments, which are not kept.
 struct RevisionSeen {
   int64_t revision;
@@ -356,7 +364,7 @@ class Wait : public std::enable_shared_from_this<Wait> {
   }
 
   void finish_with(const kvdpb::NodeResponse& told) {
-    if (send_head() && exchange_->write(node_answer(told))) finish();
+    if (send_head() && exchange_->write(json_of(told))) finish();
   }
 
   // After the head, an empty answer makes the client ask again, as etcd's does when a wait times out.
@@ -445,8 +453,11 @@ class Wait : public std::enable_shared_from_this<Wait> {
   }
 
   std::string framed(const kvdpb::NodeResponse& told, int64_t id) const {
-    if (!events_) return node_answer(told);
-    return "id: " + std::to_string(id) + "\nevent: " + told.action() + "\ndata: " + node_answer(told) + "\n";
+    if (!events_) return json_of(told);
+    std::string event = json_of(told);
+    event.insert(0, "id: " + std::to_string(id) + "\nevent: " + told.action() + "\ndata: ");
+    event += '\n';
+    return event;
   }
 
   void beat() {
