@@ -153,6 +153,7 @@ Status LocalMember::open() {
   store_options.read_cache_bytes = options_.read_cache_bytes;
   store_options.max_unmerged_scan_bytes = options_.max_unmerged_scan_bytes;
   store_options.many_tables = 512;  // so an ordinary state is never rewritten for that
+  store_options.pins_new_head_tables = options_.max_bound_bytes == SIZE_MAX;  // the memory of tables has no limit
   store_options.has_quota = options_.quota_bytes > 0;
   // A member needs half of its reserve to start. But a large reserve must not hold up the compaction that restores it.
   if (const auto disk = disk_room(options_.data_dir); disk && options_.min_free_bytes != 0)

@@ -124,6 +124,20 @@ TEST_F(JoinedTables, A_damaged_one_is_left_alone) {
   EXPECT_TRUE(database_->flush().ok());
 }
 
+TEST(MovedTables, Do_not_keep_their_indexes_in_memory) {
+  TempDir directory;
+  const auto database = Database::open({.path = directory.path() + "/state", .block_cache_bytes = 1 << 20}).value();
+  constexpr int kTables = 20, kRowsPerTable = 2000;
+  for (int table = 0; table < kTables; ++table) {
+    rocksdb::WriteBatch batch;
+    for (int row = 0; row < kRowsPerTable; ++row)
+      batch.Put(database->history(), std::to_string(1'000'000 + table * kRowsPerTable + row), std::string(4000, 'v'));
+    ASSERT_TRUE(database->write(&batch).ok());
+    ASSERT_TRUE(database->flush().ok());
+  }
+  EXPECT_LT(database->property(database->history(), "rocksdb.block-cache-pinned-usage"), kTables * 2000u);
+}
+
 // Holds up the merge that its owner runs.
 struct HeldMerge final : rocksdb::EventListener {
   void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo&) override {

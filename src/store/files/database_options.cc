@@ -50,7 +50,8 @@ void set_compression(rocksdb::ColumnFamilyOptions& family, rocksdb::CompressionT
   family.compression_per_level = {type};
 }
 
-rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::shared_ptr<rocksdb::Cache>& cache) {
+rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::shared_ptr<rocksdb::Cache>& cache,
+                                            bool pins_new_tables) {
   rocksdb::ColumnFamilyOptions cf;
   // Database::write() begins a flush of all families long before one of them would flush by itself.
   cf.write_buffer_size = kMemtableRoom * o.write_buffer_bytes;
@@ -75,9 +76,11 @@ rocksdb::ColumnFamilyOptions family_options(const StoreOptions& o, const std::sh
   // In pieces of a block's size: a get that misses the cache reads kilobytes, however large its table is.
   table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
   table.partition_filters = true;
-  // Only the few newest tables keep theirs in memory. What grows with the data must be able to leave the cache.
+  // What grows with the data must be able to leave the cache. What a new table pins stays pinned when it is moved to
+  // another level, as all tables of history are. So most pin only the list of their pieces.
   table.metadata_cache_options.top_level_index_pinning = rocksdb::PinningTier::kFlushedAndSimilar;
-  table.metadata_cache_options.partition_pinning = rocksdb::PinningTier::kFlushedAndSimilar;
+  table.metadata_cache_options.partition_pinning =
+      pins_new_tables ? rocksdb::PinningTier::kFlushedAndSimilar : rocksdb::PinningTier::kNone;
   // Keys may be as long as a request. These three keep them out of the index.
   table.flush_block_policy_factory = blocks_with_small_index();
   table.index_block_restart_interval = 8;
@@ -128,10 +131,10 @@ rocksdb::DBOptions state_options(const StoreOptions& o, bool for_reading) {
 std::vector<rocksdb::ColumnFamilyDescriptor> state_families(const StoreOptions& options,
                                                             const rocksdb::CompactionFilter* waypoint_filter) {
   const auto cache = block_cache(options.block_cache_bytes);
-  const rocksdb::ColumnFamilyOptions plain = family_options(options, cache);
+  const rocksdb::ColumnFamilyOptions plain = family_options(options, cache, /*pins_new_tables=*/false);
   // Most gets ask for a key's newest record: a filter over whole keys shows that a memtable lacks the key without a
   // search.
-  rocksdb::ColumnFamilyOptions head = plain;
+  rocksdb::ColumnFamilyOptions head = family_options(options, cache, options.pins_new_head_tables);
   head.memtable_whole_key_filtering = true;
   head.memtable_prefix_bloom_size_ratio = 0.02 / kMemtableRoom;
   // Reads of scattered keys miss a small cache, and would then decompress a block for each key: 40 % more CPU.
