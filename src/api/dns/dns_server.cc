@@ -212,14 +212,19 @@ class Answers {
     });
   }
 
+  // The reads of one host take turns, so they all end late if it has many. Others would find no free place meanwhile.
   void give_places() {
+    const auto has_share_left = [this](uint64_t network) {
+      constexpr ptrdiff_t kPlacesPerNetwork = 3;
+      const auto own = std::ranges::count(places_, network, [](const Place& one) { return one.asker.network; });
+      return own < kPlacesPerNetwork && places_.size() < kMaxUnderWay - (own > 0 ? kSparePlaces : 0);
+    };
     const auto now = std::chrono::steady_clock::now();
-    while (!waiting_for_place_.empty() && std::chrono::steady_clock::now() < now + kSlice) {
+    while (std::chrono::steady_clock::now() < now + kSlice) {
       forget_free_places();
-      const bool is_late = waiting_for_place_.next().until < now;
-      if (!is_late && places_.size() >= kMaxUnderWay - kSparePlaces) break;
-      Question next = waiting_for_place_.take_next().question;
-      is_late ? next.turn_away() : pursue_with_place(make_open(std::move(next)));
+      std::optional<Placeless> next = waiting_for_place_.take_next_if(has_share_left);
+      if (!next) break;
+      next->until < now ? next->question.turn_away() : pursue_with_place(make_open(std::move(next->question)));
     }
     if (!waiting_for_place_.empty()) give_places_soon();
   }
