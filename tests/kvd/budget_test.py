@@ -85,9 +85,12 @@ def watches_of_history(end, revision):
             "v2": http1(f"/v2/keys/?wait=true&recursive=true&stream=true&waitIndex={revision}", times=1)}
 
 
+# An answer of many megabytes that has begun is finished, and on an overloaded machine that can pass the budget.
+WITH_LONG_ANSWERS_MIB = BUDGET_MIB * 17 // 16
+
+
 class Crowd(OneMember):
-    # A long answer that has begun is finished, and on an overloaded machine that can pass the budget.
-    MOST_MIB = BUDGET_MIB * 9 // 8
+    MOST_MIB = BUDGET_MIB
 
     @classmethod
     def setUpClass(cls):
@@ -152,6 +155,7 @@ class Budget(Crowd):
         return int(self.member.call("/v3/kv/deleterange", {"key": b64("/"), "range_end": b64("0")}, timeout=60)["header"]["revision"])
 
     def crowd_watches_a_large_revision(self, front_end):
+        self.MOST_MIB = WITH_LONG_ANSWERS_MIB
         revision = self.delete_at_once(["\1" * 1_000_000] * 20)  # six times as long in /v2
         clients = [self.connect(number) for number in range(24)]
         for number, client in enumerate(clients):
@@ -425,6 +429,8 @@ class HolesInAContainer(Holes):
 class Mixed(Crowd):
     """Leases, backups and the port for metrics take memory that no connection of the clients' port counts."""
 
+    MOST_MIB = WITH_LONG_ANSWERS_MIB
+
     def flags(self, directory):
         self.metrics_port = free_port()
         return [f"--listen-metrics-urls=http://127.0.0.1:{self.metrics_port}", "--unsafe-no-fsync"]
@@ -463,7 +469,6 @@ class Mixed(Crowd):
 class Siege(Crowd):
     """The crowd keeps coming, faster than it is served."""
 
-    MOST_MIB = BUDGET_MIB
     SECONDS = 120 if LONG else 15
 
     def flags(self, directory):
