@@ -595,7 +595,7 @@ class ProxyLoad(ProxyCase):
             return b"to send a response now" in last
 
         for _ in range(8):  # one stream alone may also end in another way
-            until(is_cut_off, seconds=300, what="a stream is cut off")
+            until(is_cut_off, what="a stream is cut off")
 
     def test_cancelled_watches_do_not_wait_for_a_slow_client(self):
         """A watch waits from 4 MiB of unread events down to 2 MiB. This client stays between 3.5 and 4.7 MB."""

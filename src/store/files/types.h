@@ -53,9 +53,8 @@ struct StoreOptions {
   uint64_t max_unmerged_scan_bytes = UINT64_MAX;
   size_t many_tables = SIZE_MAX;  // in one column family; beyond it, small ones are joined (tables/small_tables.h)
   size_t block_cache_bytes = 256 << 20;
-  // Keeps the indexes and filters of flushed tables of head in that cache, even beyond its size. It saves a twentieth
-  // to a tenth of the CPU of a put. But with ascending keys, up to a thousand tables are never merged and so keep
-  // theirs.
+  // Keeps the indexes and filters of flushed tables of head in that cache, even beyond its size. That makes puts
+  // cheaper. But with ascending keys, up to a thousand tables are never merged and so keep theirs.
   bool pins_new_head_tables = true;
   size_t recent_bytes = 32 << 20;      // the newest changes, kept in memory for reads slightly in the past and watchers
   size_t head_cache_bytes = 32 << 20;  // what the apply thread caches of keys, without their values
