@@ -5,6 +5,7 @@ import struct
 
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 6, 7, 8, 9
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
+MAX_FRAME_BYTES = 16384
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 
@@ -83,7 +84,10 @@ class Connection:
         self.socket.sendall(data)
 
     def request(self, stream, block, body=None, end=True):
-        out = frame(HEADERS, END_HEADERS | (END_STREAM if body is None and end else 0), stream, block)
+        out = b""
+        for at in range(0, len(block) or 1, MAX_FRAME_BYTES):
+            flags = END_HEADERS * (at + MAX_FRAME_BYTES >= len(block)) | END_STREAM * (at == 0 and body is None and end)
+            out += frame(CONTINUATION if at else HEADERS, flags, stream, block[at:at + MAX_FRAME_BYTES])
         for at in range(0, len(body or b""), 16000):
             last = at + 16000 >= len(body)
             out += frame(DATA, END_STREAM if end and last else 0, stream, body[at:at + 16000])
@@ -104,11 +108,15 @@ class Connection:
 
     def wait_for_refusals(self, count):
         """Reads until this many streams have ended with headers. With a window of 0, only refused ones can."""
+        self.wait_for_ends(count, resets=False)
+
+    def wait_for_ends(self, count, resets=True):
+        """Reads until this many streams have ended with headers, or have been reset."""
         with self.socket.makefile("rb") as frames:
             while count > 0:
                 size, kind, flags = struct.unpack(">3sBB4x", frames.read(9))
                 frames.read(int.from_bytes(size, "big"))
-                count -= kind == HEADERS and flags & END_STREAM
+                count -= kind == HEADERS and flags & END_STREAM or resets and kind == RST_STREAM
 
     def close(self):
         self.socket.close()
