@@ -202,6 +202,19 @@ class LocalMember final : public Member, public MembershipObserver {
 
   int64_t request_timeout_ms() const { return kDispatchTimeoutMs + 2 * options_.election_timeout_ms; }
 
+  // The steps of open().
+  Status open_log();
+  Status open_store();
+  std::function<void(Status)> on_disk_failure();
+  void describe_data_directory(const kvdpb::Bootstrap& bootstrap) const;
+  Status make_authorizer();
+  void start_watches();
+  void make_applier();
+  Result<raft::Transport::Options> transport_options_for(const kvdpb::Bootstrap& bootstrap,
+                                                         const raft::Configuration& configuration, bool is_new);
+  Status make_transport(const raft::Transport::Options& options);
+  Status start_background_work();
+  void hasten_election(const raft::Configuration& configuration);
   void make_engine(const raft::Configuration& configuration, bool takes_part);
 
   // The first start without data: asks the other members before this one takes part (first_start.h).

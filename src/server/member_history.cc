@@ -1,9 +1,12 @@
 // Keeps a member from beginning a second history beside its cluster's: on an empty disk, on an older copy of its disk,
 // or by force. docs/design.md has the cases.
+#include <algorithm>
 #include <chrono>
 #include <thread>
 
+#include "accept/ip_address.h"
 #include "base/log.h"
+#include "base/url.h"
 #include "raft/core/configuration.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/first_members.h"
@@ -16,6 +19,14 @@ namespace kv::server {
 namespace {
 
 constexpr int64_t kDoubtMs = 10 * 60'000;  // see stop_if_founded_again()
+
+// Whether only this machine can use that peer URL, and each of its users can.
+bool is_open_to_local_users(const std::string& peer_url) {
+  const Result<Url> url = parse_url(peer_url);
+  if (!url.ok() || url->secure()) return false;
+  const std::optional<IpAddress> address = IpAddress::of_host(url->host);
+  return address ? address->origin().is_loopback() : url->host == "localhost";
+}
 
 Status older_copy(uint64_t witness, const std::string& data_dir) {
   return {Code::kFailedPrecondition,
@@ -213,6 +224,12 @@ void LocalMember::stop_if_founded_again(const raft::Greeting& greeting) {
   if (store_->record(member_record(greeting.by.value()))) return;
   doubts_founding_until_ms_ = 0;
   if (members(*store_).size() > founders_ || !removed_members(*store_).empty()) return;
+  // Default flags give such a URL. Only this machine can be in that cluster, and its users must not get past a login.
+  if (founders_ == 1 && (store_->auth_enabled() || catch_up_.replays_auth_enable()) &&
+      std::ranges::all_of(options_.initial_advertise_peer_urls, is_open_to_local_users)) {
+    return log_warning("a local process claims to know this new member from an earlier cluster: is its disk mounted?",
+                       {{"data_dir", options_.data_dir}, {"peer", hex_id(greeting.by.value())}});
+  }
   const Status status(Code::kFailedPrecondition,
                       "member " + hex_id(id_) + " began a new cluster, since " + options_.data_dir +
                           " held no data, or only a backup. But member " + hex_id(greeting.by.value()) +

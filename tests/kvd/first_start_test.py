@@ -306,6 +306,16 @@ class FirstStart(unittest.TestCase):
         b.process.send_signal(signal.SIGCONT)
         self.expect_stop_beside_its_cluster(a)
 
+    def test_but_no_local_process_stops_a_founder_on_localhost_that_has_users(self):
+        a, b = self.founder_without_its_disk()
+        b.process.send_signal(signal.SIGSTOP)
+        self.serving(a.start()).call("/v3/auth/user/add", {"name": "root", "password": "p"}, timeout=60)
+        a.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        a.call("/v3/auth/enable", {}, timeout=60)
+        b.process.send_signal(signal.SIGCONT)
+        until(lambda: not a.running() or "a local process claims" in a.log(), 60, "its hello")
+        self.assertIn("token", self.serving(a).call("/v3/auth/authenticate", {"name": "root", "password": "p"}, timeout=60))
+
     def test_and_although_its_unit_still_forces_a_new_cluster(self):
         a, _ = self.founder_without_its_disk()
         for _ in range(3):

@@ -247,6 +247,19 @@ class DeletedRows(OneMember):
         self.assertLess(cost(7), 2 * cost(8) + 0.3)
 
 
+class LongHistory(OneMember):
+    def test_its_compaction_takes_little_of_a_small_budget(self):
+        for first in range(0, 6000, 60):  # 360,000 changes of 36,000 keys
+            rows = [[{"request_put": {"key": b64(f"{row % 600}/{column}")}} for column in range(60)] for row in range(first, first + 60)]
+            self.member.call("/v3/kv/txn", {"success": [{"request_txn": {"success": row}} for row in rows]}, timeout=60)
+        revision = self.member.put("last", "", timeout=60)["header"]["revision"]
+        self.member.end(signal.SIGTERM)  # so that no free memory is kept
+        until(self.member.start().has_applied_all)
+        before_mib = self.peak_mib()
+        self.member.call("/v3/kv/compaction", {"revision": revision, "physical": True}, timeout=120)
+        self.assertLess(self.peak_mib() - before_mib, 14)  # it takes 6 MiB, and took 19
+
+
 class LongBounds(OneMember):
     def flags(self, directory):
         return ["--max-txn-ops=10000"]

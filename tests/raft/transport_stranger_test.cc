@@ -259,6 +259,27 @@ TEST(TransportStrangers, Unfinished_frames_of_unknown_members_have_one_bound_for
   EXPECT_TRUE(member.wait_received(1));
 }
 
+TEST(TransportStrangers, An_outsider_of_a_lone_member_is_heard_only_once_it_is_listed) {
+  auto options = Member::options(1);
+  options.lists_all_members = [] { return true; };
+  Member member(options);
+  Stranger outsider(member.port());
+  ASSERT_TRUE(outsider.greet(NodeId(5), member.id()));
+  outsider.say(payload_frame("dropped", 0) + small_frame(FrameKind::kPing, 7, 1));
+  const std::string pong = small_frame(FrameKind::kPong, 7, 0);
+  ASSERT_EQ(outsider.hear(pong.size()), pong);
+  EXPECT_TRUE(member.payloads().empty());
+  outsider.say(payload_frame(std::string(1 << 20, 'x'), 2));
+  EXPECT_TRUE(outsider.is_closed_by_peer());
+
+  Member added(2);
+  member.knows(added);
+  added.knows(member);
+  EXPECT_TRUE(added.wait_connected(member.id()));
+  added->send({append_of(added.id(), member.id(), Index(1), 1 << 20)});
+  EXPECT_TRUE(member.wait_received(1));
+}
+
 TEST(TransportStrangers, Slow_hellos_run_into_the_timeout) {
   auto options = Member::options(1);
   options.hello_timeout_ms = 100;

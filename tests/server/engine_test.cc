@@ -132,6 +132,24 @@ class EngineTest : public testing::TestWithParam<int> {
     engine_->deliver({{NodeId(from), NodeId(kOwnId), Term(term), std::move(body)}});
     delivering = false;
   }
+  // This member wins the election of `term`, which must be the next one.
+  void lead(uint64_t term) {
+    engine_->run([](raft::Core& core) { core.campaign(); });
+    ASSERT_TRUE(eventually([&] { return term_ == term; }));
+    hear(2, term, raft::VoteReply{.granted = true});
+    ASSERT_TRUE(eventually([&] { return engine_->soft_state().role == raft::Role::kLeader; }));
+  }
+  void forward(uint64_t from, uint64_t term, const std::string& key) {
+    kvdpb::Batch batch;
+    batch.add_commands()->mutable_put()->set_key(key);
+    hear(from, term, raft::Forward{.data = std::make_shared<const std::string>(batch.SerializeAsString())});
+  }
+  // The keys that this member has sent as the leader, once there are any.
+  std::set<std::string> first_appended() {
+    std::unique_lock lock(mutex_);
+    EXPECT_TRUE(came_.wait_for(lock, kPatience, [&] { return !appended_.empty(); }));
+    return appended_;
+  }
   // The leader of `term` commits that entry: a noop, or the write of `key`.
   void commit(uint64_t from, uint64_t term, uint64_t index, uint64_t previous_term, const std::string& key = "") {
     hear(from, term, append_of(term, index, previous_term, key));
@@ -235,27 +253,22 @@ TEST_P(EngineTest, A_leader_of_an_earlier_version_may_hand_it_on_so_nothing_is_s
 
 // The same member leads again when what was forwarded to it arrives.
 TEST_P(EngineTest, A_leader_takes_what_is_forwarded_in_its_own_term_only) {
-  const auto lead = [this](uint64_t term) {
-    engine_->run([](raft::Core& core) { core.campaign(); });
-    ASSERT_TRUE(eventually([&] { return term_ == term; }));
-    hear(2, term, raft::VoteReply{.granted = true});
-    ASSERT_TRUE(eventually([&] { return engine_->soft_state().role == raft::Role::kLeader; }));
-  };
-  const auto forward = [this](uint64_t term, const std::string& key) {
-    kvdpb::Batch batch;
-    batch.add_commands()->mutable_put()->set_key(key);
-    hear(2, term, raft::Forward{.data = std::make_shared<const std::string>(batch.SerializeAsString())});
-  };
   lead(1);
   hear(3, 2, raft::Heartbeat{});
   ASSERT_TRUE(eventually([&] { return term_ == 2; }));
   lead(3);
-  forward(1, "late");
-  forward(3, "in time");
+  forward(2, 1, "late");
+  forward(2, 3, "in time");
   hear(2, 3, raft::AppendReply{.accepted = true, .index = Index(1)});
-  std::unique_lock lock(mutex_);
-  EXPECT_TRUE(came_.wait_for(lock, kPatience, [&] { return !appended_.empty(); }));
-  EXPECT_EQ(appended_, std::set<std::string>{"in time"});
+  EXPECT_EQ(first_appended(), std::set<std::string>{"in time"});
+}
+
+TEST_P(EngineTest, And_only_from_a_member) {
+  lead(1);
+  forward(99, 1, "of a stranger");
+  forward(2, 1, "of a member");
+  hear(2, 1, raft::AppendReply{.accepted = true, .index = Index(1)});
+  EXPECT_EQ(first_appended(), std::set<std::string>{"of a member"});
 }
 
 // The member destroys the transport next, and a change of members that is still being applied would use it.

@@ -39,6 +39,7 @@ namespace {
 
 // Limits for members that we know only by their hello, and for removed members that we remember (kMaxRemoved).
 constexpr size_t kMaxLearned = 64;
+constexpr size_t kMaxOutsiders = 8;  // the same, while all members are listed
 // How much of incomplete frames they may hold together, as a multiple of the longest frame. A buffer may be twice as
 // long as its frame, and only the leader sends long ones.
 constexpr size_t kLearnedFrames = 4;
@@ -435,7 +436,7 @@ class AsioTransport final : public Transport, public Inbound::Host {
   bool learn(const Hello& hello, const Inbound& connection) {
     size_t learned = 0;
     for (const auto& link : all_links()) learned += link->learned ? 1 : 0;
-    if (learned >= kMaxLearned) return false;
+    if (learned >= (lists_all_members() ? kMaxOutsiders : kMaxLearned)) return false;
     if (const auto suppressed = learned_log_.next())
       log_info("a member that is not in the member list yet has connected",
                {{"peer", hex_id(hello.sender.value())}, {"urls", hello.urls}, {"suppressed", *suppressed}});
@@ -471,10 +472,17 @@ class AsioTransport final : public Transport, public Inbound::Host {
     return found != links_.end() && found->second->learned;
   }
 
+  bool lists_all_members() const { return options_.lists_all_members && options_.lists_all_members(); }
+
+  bool is_outsider(const Inbound& connection) const override {
+    return lists_all_members() && is_learned(connection.peer());
+  }
+
   // Without TLS any host that reaches the port can send a member's hello. The connection that
   // holds most is closed first.
   bool may_keep(Inbound& connection, size_t bytes) override {
     if (!is_learned(connection.peer())) return true;
+    if (lists_all_members()) return false;
     for (;;) {
       size_t total = bytes;
       std::shared_ptr<Inbound> largest;

@@ -117,6 +117,9 @@ class Transport {
     // such a stranger is refused.
     std::function<std::string(std::string_view path)> answer_http;
     bool answers_only_http = false;  // a member's hello is closed without an answer, so that member dials again
+    // Whether add_peer() has named every member now, which only a lone member can know. Other senders may then only
+    // tell their incarnations, and get little memory. On the transport's thread. Null: never.
+    std::function<bool()> lists_all_members;
     std::vector<NodeId> removed;  // as after remove_peer() of each
     PeerOrigins origins;          // of an earlier run; these hosts pass a flood of strangers, and get no other right
     // Of an earlier run, with this member's own. The messages and payloads of a peer that knows others are dropped.

@@ -178,6 +178,7 @@ void Inbound::on_frames() {
   const uint64_t bytes = end_ - begin_ - counted_;
   if (counted_ == 0) frame_began_ms_ = reported_ms_ = last_read_ms_;
   const size_t limit = host_.inbound_options().max_frame_bytes;
+  const bool is_outsider = host_.is_outsider(*this);
   std::string_view trouble;
   size_t wanted = 0;
   while (trouble.empty()) {
@@ -193,6 +194,7 @@ void Inbound::on_frames() {
     ++frames_read_;
     begin_ += frame.size;
     frame_began_ms_ = last_read_ms_;
+    if (is_outsider && frame.kind != FrameKind::kPing && frame.kind != FrameKind::kIncarnations) continue;
     if (frame.kind == FrameKind::kPing) {
       const auto value = read_small_body(frame.body);
       if (!value) {

@@ -32,6 +32,8 @@ class Inbound : public std::enable_shared_from_this<Inbound> {
     virtual Welcome admit(Inbound& connection, const Hello& hello) = 0;
     // As LogLimit::next(), for the line about a refused hello.
     virtual std::optional<uint64_t> may_log_refusal(const Hello& hello, Welcome why) = 0;
+    // Whether the sender is known not to be a member. Only its pings and incarnations are decoded then.
+    virtual bool is_outsider(const Inbound& connection) const = 0;
     virtual void deliver(Inbound& connection, std::vector<Message>&& messages, uint64_t bytes) = 0;
     // False: the bytes are not valid.
     virtual bool deliver_payload(Inbound& connection, std::string_view payload) = 0;

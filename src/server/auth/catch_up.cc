@@ -26,6 +26,7 @@ Status CatchUp::open(const std::string& data_dir, const raft::LogStore& log, uin
   if (marked.code() == Code::kNotFound) {
     if (log.last_index() || founds_alone) {
       needed_index_ = last_entry_with(log, raft::Index(applied_index), log.last_index(), enables_auth).value();
+      replays_auth_enable_ = needed_index_ != 0;
       return {};
     }
     marked = write_file_durably(mark, "This member has not caught up with its cluster yet.\n");

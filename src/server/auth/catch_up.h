@@ -30,6 +30,8 @@ class CatchUp {
   // ---- any thread ----
   bool is_done_at(uint64_t applied_index) const { return applied_index >= needed_index_ && !replays_at(applied_index); }
   bool replays_at(uint64_t applied_index) const { return applied_index < committed_at_start_; }
+  // Whether the entries to replay at the start turn authentication on.
+  bool replays_auth_enable() const { return replays_auth_enable_; }
   // A linearizable read could be served.
   void confirmed() { needed_index_ = 0; }
 
@@ -39,6 +41,7 @@ class CatchUp {
  private:
   std::atomic<uint64_t> needed_index_{UINT64_MAX};
   uint64_t committed_at_start_ = 0;
+  bool replays_auth_enable_ = false;
   std::string mark_;  // the path of the file; empty once the member is not new
 };
 

@@ -1,0 +1,94 @@
+#!/usr/bin/env python3
+"""A lone member with users has an open peer port on localhost, as with default flags. A local process must gain nothing there.
+
+usage: lone_peer_port_test.py KVD
+"""
+import contextlib
+import ctypes
+import itertools
+import socket
+import struct
+import unittest
+
+from http2 import field, varint
+from kvd_process import until
+from one_member import BUDGET_MIB, OneMember
+
+MESSAGE, PING, PAYLOAD = 1, 2, 4
+XXH3 = ctypes.CFUNCTYPE(ctypes.c_uint64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)(
+    ("XXH3_64bits_withSeed", ctypes.CDLL("libxxhash.so.0")))
+
+
+def checksum(data, seed):
+    return XXH3(data, len(data), seed)
+
+
+class Outsider(contextlib.AbstractContextManager):
+    """Speaks as a member that no list has (docs/formats.md, "Between peers"). Any answer to its hello has the true ids."""
+
+    def __init__(self, port, cluster_id=1, member_id=1, own_id=0x1234):
+        self.frames = itertools.count()
+        hello = b"KVDRAFT\0" + struct.pack("<4H4Q2I", 1, 6, 0, 0, cluster_id, own_id, member_id, 77, 0, 0)
+        with contextlib.ExitStack() as stack:
+            self.socket = stack.enter_context(socket.create_connection(("127.0.0.1", port), 120))
+            self.socket.sendall(hello + struct.pack("<Q", checksum(b"", checksum(hello, 1))))
+            self.refusal, *self.ids = struct.unpack("<10xH4xQQ8x", self.socket.recv(40, socket.MSG_WAITALL))
+            stack.pop_all()
+
+    def __exit__(self, *_):
+        self.socket.close()
+
+    def send(self, kind, body):
+        word = len(body) | kind << 32
+        self.socket.sendall(struct.pack("<QQ", word, checksum(body, word + (next(self.frames) << 40))) + body)
+
+    def send_and_wait(self, kind, body):
+        """Until the member has read it, or has closed the connection."""
+        with contextlib.suppress(ConnectionError):
+            self.send(kind, body)
+            self.send(PING, bytes(8))
+            self.socket.recv(1)
+
+
+class LonePeerPort(OneMember):
+    def setUp(self):
+        super().setUp()
+        self.member.call("/v3/auth/user/add", {"name": "root", "password": "p"}, timeout=60)
+        self.member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        self.member.call("/v3/auth/enable", {}, timeout=60)
+        with Outsider(self.member.peer) as first:
+            self.ids = first.ids
+
+    def expect_users(self):
+        self.assertTrue(self.member.running(), self.member.log())
+        self.assertIn("token", self.member.call("/v3/auth/authenticate", {"name": "root", "password": "p"}, timeout=60))
+
+    def test_frames_take_little_memory(self):
+        forward = b"\x09" + struct.pack("<QQ", 100, self.ids[1]) + varint(1) + b"\1" + varint(63 << 20) + bytes(63 << 20)
+        empty_parts = field(3, field(20, b"\x12\0" * 2_000_000))
+        for own_id, (kind, body) in enumerate([(MESSAGE, forward), (PAYLOAD, empty_parts)], 100):
+            with Outsider(self.member.peer, *self.ids, own_id) as outsider:
+                self.assertEqual(outsider.refusal, 0)
+                outsider.send_and_wait(kind, body)
+        self.expect_users()
+        self.assertLess(self.peak_mib(), BUDGET_MIB // 2)
+
+    def test_hellos_do_not_stop_it_while_it_replays_its_users(self):
+        def is_answered():
+            with contextlib.suppress(ConnectionError, struct.error), Outsider(self.member.peer, 1, self.ids[1]):
+                return True
+
+        def greet_at_once():
+            while self.member.running() and not is_answered():
+                pass
+
+        for _ in range(5):
+            self.member.end()
+            self.member.start()
+            greet_at_once()
+            until(lambda: not self.member.running() or self.member.serves())
+            self.expect_users()
+
+
+if __name__ == "__main__":
+    unittest.main()
