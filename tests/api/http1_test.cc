@@ -239,8 +239,8 @@ TEST_F(Http1Test, A_body_in_a_coding_other_than_chunked_is_400_and_nothing_behin
   }
 }
 
-// Data that was read ahead must not be moved for each chunk: that delayed all other clients.
-TEST_F(Http1Test, A_body_in_chunks_of_a_byte_costs_no_more_than_its_length) {
+// kvd/costly_requests_test.py measures what it costs.
+TEST_F(Http1Test, A_body_may_come_in_chunks_of_a_byte) {
   start();
   RawPeer peer(port());
   std::string chunks;

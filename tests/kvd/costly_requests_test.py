@@ -196,6 +196,14 @@ class CostlyRequests(OneMember):
             self.member.get("k")  # paces this client
         self.assertLess(self.peak_mib(), BUDGET_MIB)
 
+    def test_chunks_of_one_byte_do_not_move_the_bytes_behind_them(self):
+        before = self.cpu_seconds()
+        with socket.create_connection(("127.0.0.1", self.member.client), 120) as connection:
+            connection.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
+                               + b"1\r\nx\r\n" * 1_500_000 + b"0\r\n\r\n")
+            self.assertIn(b" 200 ", connection.recv(100))
+        self.assertLess(self.cpu_seconds() - before, 1)  # it takes 0.1 s, and took 4 s
+
     def test_the_end_of_a_chunked_body_may_be_cut_anywhere(self):
         for body in b"0\r\n\r\n", b"00;a\r\n\r\n", b"0\r\na:\r\n\r\n", b"1\r\nx\r\n0\r\n\r\n":
             with socket.create_connection(("127.0.0.1", self.member.client), 60) as connection:

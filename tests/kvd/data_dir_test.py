@@ -67,6 +67,16 @@ class DataDirectory(unittest.TestCase):
             file.write("of somebody else\n")
         self.assertIn("no data of kvd: notes.txt", self.refused(data_dir))
 
+    def test_a_directory_that_others_may_write_is_warned_of(self):
+        data_dir = os.path.join(self.directory, "data")
+        os.mkdir(data_dir)
+        for mode, warns in (0o755, False), (0o777, True):
+            os.chmod(data_dir, mode)
+            member = self.member(data_dir).start()
+            until(member.serves)
+            member.end()
+            self.assertEqual("other users can delete this member's data" in member.log(), warns)
+
     def test_a_fifo_in_place_of_a_file_is_named(self):
         data_dir = os.path.join(self.directory, "data")
         member = self.member(data_dir).start()

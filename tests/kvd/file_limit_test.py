@@ -30,13 +30,19 @@ class FileLimit(unittest.TestCase):
         self.addCleanup(shutil.rmtree, self.directory)
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
-    def limited(self, limit=LIMIT):
-        """kvd with a `ulimit -n`, soft and hard."""
+    def limited(self, limit=LIMIT, option="-n"):
+        """kvd with a `ulimit -n`, by default soft and hard."""
         path = os.path.join(self.directory, "kvd")
         with open(path, "w") as file:
-            file.write(f'#!/bin/sh\nulimit -n {limit}\nexec {KVD} "$@"\n')
+            file.write(f'#!/bin/sh\nulimit {option} {limit}\nexec {KVD} "$@"\n')
         os.chmod(path, 0o700)
         return path
+
+    def test_the_soft_limit_is_raised_to_the_hard_one(self):
+        member = Member(self.limited(option="-Sn"), "m0", self.directory + "/data", self.directory + "/log")
+        self.addCleanup(member.start().end)
+        until(member.serves)
+        self.assertGreater(resource.prlimit(member.process.pid, resource.RLIMIT_NOFILE)[0], LIMIT)
 
     def test_idle_connections_take_no_file_from_the_state(self):
         member = Member(self.limited(), "m0", self.directory + "/data", self.directory + "/log",

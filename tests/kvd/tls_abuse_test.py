@@ -329,6 +329,16 @@ class TlsAbuse(TlsCase):
         # The share is a quarter by construction, and load only lowers it. 0.03 s are for the rounding of ticks.
         self.assertLess(cpu_s() - before, 0.6 * (time.monotonic() - began) + 0.03)
 
+    def test_replayed_hellos_are_answered_at_a_limited_rate(self):
+        replayed = hello_13(X25519, os.urandom(32))
+        for port, at_once, each_second in zip(self.both_ports("--io-threads=1"), (500, 100), (500, 200)):
+            began = time.monotonic()
+            for _ in range(0, at_once + 2 * each_second, 10):
+                for connection in [self.send(port, replayed) for _ in range(10)]:
+                    with connection:
+                        self.assertEqual(connection.recv(1)[0], HANDSHAKE)
+            self.assertGreater(time.monotonic() - began, 1.9)  # load only makes it longer
+
     def flood(self, port, sources, silent=()):
         """Sends costly handshakes until the test ends. Returns a function that waits until each source has come again."""
         chain = flight(*[made_up_certificate(self.public_key())] * 16)

@@ -331,6 +331,14 @@ TEST_P(LoneAuth, A_watch_ends_when_the_right_to_it_does) {
   EXPECT_EQ(events.load(), 1);
 }
 
+// etcd's clients compare the whole text, and log in again only then.
+TEST_P(LoneAuth, A_watch_with_an_invalid_token_is_refused_in_the_words_of_etcd) {
+  const auto context = std::make_shared<InlineCall>();
+  ASSERT_TRUE(admit(*member_, context, "made-up.1", Right::kEach).ok());
+  EXPECT_EQ(Watching(*member_, context).why_it_ended(),
+            "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
+}
+
 TEST_P(LoneAuth, A_lease_with_a_forbidden_key_is_not_kept_alive) {
   LeaseGrantRequest grant;
   grant.set_ttl(60);
