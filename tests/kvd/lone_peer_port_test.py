@@ -42,12 +42,12 @@ class Outsider(contextlib.AbstractContextManager):
         word = len(body) | kind << 32
         self.socket.sendall(struct.pack("<QQ", word, checksum(body, word + (next(self.frames) << 40))) + body)
 
-    def send_and_wait(self, kind, body):
-        """Until the member has read it, or has closed the connection."""
+    def is_read(self, kind, body):
+        """Waits until the member has read it, or has closed the connection."""
         with contextlib.suppress(ConnectionError):
             self.send(kind, body)
             self.send(PING, bytes(8))
-            self.socket.recv(1)
+            return bool(self.socket.recv(24, socket.MSG_WAITALL))
 
 
 class LonePeerPort(OneMember):
@@ -69,7 +69,8 @@ class LonePeerPort(OneMember):
         for own_id, (kind, body) in enumerate([(MESSAGE, forward), (PAYLOAD, empty_parts)], 100):
             with Outsider(self.member.peer, *self.ids, own_id) as outsider:
                 self.assertEqual(outsider.refusal, 0)
-                outsider.send_and_wait(kind, body)
+                self.assertTrue(outsider.is_read(PAYLOAD, b"not decoded"))
+                self.assertFalse(outsider.is_read(kind, body))
         self.expect_users()
         self.assertLess(self.peak_mib(), BUDGET_MIB // 2)
 

@@ -267,7 +267,8 @@ bool Inbound::make_room(size_t frame_bytes) {
   // Doubles as bytes arrive, instead of allocating at once what a header claims.
   while (capacity < kBufferBytes || (capacity < frame_bytes && have * 2 > capacity)) capacity *= 2;
   if (capacity != capacity_) {
-    if (capacity > std::max(capacity_, kBufferBytes) && !host_.may_keep(*this, capacity)) return false;
+    const bool outgrows_first_buffer = capacity > capacity_ && capacity >= 2 * kBufferBytes;
+    if (outgrows_first_buffer && !host_.may_keep(*this, capacity)) return false;
     auto bigger = std::make_unique_for_overwrite<char[]>(capacity);
     std::memcpy(bigger.get(), buffer_.get() + begin_, have);
     buffer_ = std::move(bigger);
