@@ -54,6 +54,7 @@ store::StoreOptions store_options_of(const MemberOptions& options) {
   store.head_cache_bytes = options.head_cache_bytes;
   store.read_cache_bytes = options.read_cache_bytes;
   store.max_unmerged_scan_bytes = options.max_unmerged_scan_bytes;
+  store.max_bound_bytes = options.max_bound_bytes;
   store.many_tables = 512;  // so an ordinary state is never rewritten for that
   // Only if the memory of tables has no limit.
   store.pins_new_head_tables = options.max_bound_bytes == SIZE_MAX;

@@ -464,6 +464,7 @@ Result<int64_t> Batch::delete_keys(KeyRange range, etcdserverpb::DeleteRangeResp
     deleted += static_cast<int64_t>(found.size());
     if (more) range.begin = from = std::string(key) + '\0';
     KV_RETURN_IF_ERROR(write_piece_if_full());
+    if (more) context_.database->wait_for_merges();
   }
   return deleted;
 }
@@ -564,6 +565,7 @@ Status Batch::delete_keys_of(int64_t lease) {
     }
     if (bytes < context_.piece_bytes) return {};
     from = keys->back() + '\0';
+    context_.database->wait_for_merges();
   }
 }
 

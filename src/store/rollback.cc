@@ -45,6 +45,7 @@ class KeyRestorer {
   Status write() {
     KV_RETURN_IF_ERROR(database_.write(&batch_));
     batch_.Clear();
+    database_.wait_for_merges();
     return {};
   }
 

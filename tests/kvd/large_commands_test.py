@@ -3,9 +3,11 @@
 
 usage: large_commands_test.py KVD
 """
+import base64
 import contextlib
 import http.client
 import json
+import os
 import signal
 import tempfile
 import time
@@ -245,6 +247,24 @@ class DeletedRows(OneMember):
 
         self.member.call("/v3/lease/grant", {"TTL": 3600, "ID": 8}, timeout=60)
         self.assertLess(cost(7), 2 * cost(8) + 0.3)
+
+
+class LongestKeys(OneMember):
+    """Each flush of their tombstones makes a table, and RocksDB keeps its first and last key in memory."""
+    KEYS = 2700  # so that the tables have two levels
+
+    def is_answered(self, path, request):
+        with contextlib.suppress(Refused):  # it may have to wait for merges
+            return self.member.call(path, request, timeout=120)
+
+    def test_the_end_of_their_lease_keeps_the_budget(self):
+        self.member.call("/v3/lease/grant", {"TTL": 36000, "ID": 7}, timeout=60)
+        for _ in range(0, self.KEYS, 9):
+            puts = [{"request_put": {"key": base64.b64encode(os.urandom(131_000)).decode(), "lease": 7}} for _ in range(9)]
+            until(lambda: self.is_answered("/v3/kv/txn", {"success": puts}), seconds=600)
+        self.is_answered("/v3/lease/revoke", {"ID": 7})
+        self.assertNotIn("count", until(lambda: self.is_answered("/v3/kv/range", {**EVERYTHING, "count_only": True}), seconds=600))
+        self.expect_little_memory()
 
 
 class LongHistory(OneMember):

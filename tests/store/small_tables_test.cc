@@ -54,14 +54,26 @@ TEST(SmallTables, Few_or_large_ones_are_not_chosen) {
   EXPECT_EQ(chosen_from(family_of(std::vector<uint64_t>(kPerJoin, SmallTables::kSmallBytes - 1))), "0 to 15");
 }
 
+TEST(SmallTables, Long_bounds_make_larger_ones_count_as_small) {
+  constexpr uint64_t kBytes = 4 << 20;
+  for (const auto& [key_bytes, chosen] : {std::pair(kBytes / 64, "none"), std::pair(kBytes / 64 + 1, "0 to 15")}) {
+    auto tables = family_of(std::vector<uint64_t>(kPerJoin, kBytes)).levels[0].files;
+    for (auto& table : tables) table.smallestkey = table.largestkey = std::string(key_bytes, 'k');
+    rocksdb::ColumnFamilyMetaData family;
+    family.levels.emplace_back(6, 0, std::move(tables));
+    EXPECT_EQ(chosen_from(family), chosen);
+  }
+}
+
 class JoinedTables : public testing::Test {
  protected:
   static constexpr int kFlushes = 100;
 
-  void open(size_t many_tables) {
+  void open(size_t many_tables, uint64_t max_bound_bytes = UINT64_MAX) {
     StoreOptions options;
     options.path = directory_.path() + "/state";
     options.many_tables = many_tables;
+    options.max_bound_bytes = max_bound_bytes;
     database_ = nullptr;
     database_ = Database::open(options).value();
   }
@@ -96,6 +108,13 @@ TEST_F(JoinedTables, Stay_few_while_they_are_written) {
   expect_all_rows();
   constexpr size_t kBoundBytes = 8;  // of each table; meta has one too
   EXPECT_TRUE(harness::eventually([&] { return database_->bound_bytes() < kBoundBytes * (tables() + 5); }));
+}
+
+TEST_F(JoinedTables, Stay_fewer_while_their_bounds_take_much_memory) {
+  open(/*many_tables=*/10 * kFlushes, /*max_bound_bytes=*/200);
+  flush_ascending_rows();
+  EXPECT_TRUE(harness::eventually([&] { return tables() <= kFlushes / 4; })) << tables();
+  expect_all_rows();
 }
 
 TEST_F(JoinedTables, Include_those_of_an_earlier_run) {

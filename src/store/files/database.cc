@@ -252,12 +252,16 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   database->throttle_ = std::make_shared<Throttle>();
   database->flush_gate_ = std::make_shared<FlushGate>();
   database->merge_pauses_ = std::make_shared<MergePauses>();
-  database->small_tables_ = std::make_shared<SmallTables>(options.many_tables, [](const std::string& table) {
-    const Status verified = verify_table(table);
-    if (!verified.ok())
-      log_error("can't read the state; if this goes on, replace this member", {{"error", verified.text()}});
-    return verified.ok();
-  });
+  const auto has_heavy_bounds = [sizes = database->table_sizes_, most = options.max_bound_bytes] {
+    return sizes->bound_bytes() > most / 2;
+  };
+  database->small_tables_ =
+      std::make_shared<SmallTables>(options.many_tables, has_heavy_bounds, [](const std::string& table) {
+        const Status verified = verify_table(table);
+        if (!verified.ok())
+          log_error("can't read the state; if this goes on, replace this member", {{"error", verified.text()}});
+        return verified.ok();
+      });
   const auto merge_guard = std::make_shared<MergeGuard>(options.path);
   db_opts.listeners = {database->growing_tables_, database->table_sizes_, database->flush_gate_,
                        database->merge_pauses_,   database->throttle_,    merge_guard,
@@ -304,6 +308,7 @@ Result<std::unique_ptr<Database>> Database::open(const StoreOptions& options, bo
   database->shared_tables_ = options.shared_tables;
   database->block_copies_ = block_copies(options);
   database->max_unmerged_scan_bytes_ = options.max_unmerged_scan_bytes;
+  database->max_bound_bytes_ = options.max_bound_bytes;
   database->has_quota_ = options.has_quota;
   database->may_raise_format_ = options.may_raise_format;
   database->large_value_bytes_ = options.large_value_bytes;
@@ -402,6 +407,18 @@ void Database::wait_for_memory(size_t bytes) const {
   };
   while (is_behind() && std::chrono::steady_clock::now() < end)
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
+}
+
+void Database::wait_for_merges() const {
+  constexpr std::chrono::seconds kLongestWait{10};
+  const auto end = std::chrono::steady_clock::now() + kLongestWait;
+  const auto is_behind = [&] {
+    // A deletion fills head and lease at once, so each gets half.
+    const bool has_backlog = unmerged_scan_bytes() > max_unmerged_scan_bytes_ / 2 || bound_bytes() > max_bound_bytes_;
+    return has_backlog && (small_tables_->is_at_work() || property(head(), "rocksdb.num-running-compactions") > 0);
+  };
+  while (is_behind() && std::chrono::steady_clock::now() < end)
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));
 }
 
 bool Database::is_flushing() const {

@@ -72,6 +72,9 @@ class Database {
   // are being flushed. RocksDB alone would let three of them fill, each with a large value beyond its size. It also
   // waits for merges: see StoreOptions::max_unmerged_scan_bytes.
   void wait_for_memory(size_t bytes) const;
+  // Call it between the pieces of a large deletion, which can't be refused like a put. It waits while new tables of
+  // long keys pile up behind a running merge, for ten seconds at most. So it must not run on the thread of heartbeats.
+  void wait_for_merges() const;
   // For background work. While RocksDB is behind with its flushes or compactions, each such write first waits long
   // enough to keep these writes below kBackgroundBytesPerSecond, so that clients get the disk. `wait` waits, or returns
   // early when the caller must stop.
@@ -211,6 +214,7 @@ class Database {
   bool has_quota_ = false;
   uint64_t block_copies_ = 1;  // see block_copies()
   uint64_t max_unmerged_scan_bytes_ = 0;
+  uint64_t max_bound_bytes_ = UINT64_MAX;
   uint64_t write_buffer_bytes_ = 0;
   uint64_t flush_at_bytes_ = 0;
   mutable std::atomic<uint64_t> unflushed_{0};  // approximate bytes written since the last flush began

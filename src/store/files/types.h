@@ -52,6 +52,8 @@ struct StoreOptions {
   // For StoreStats::unmerged_scan_bytes in format 1. Large values are merged early, and wait a moment beyond it.
   uint64_t max_unmerged_scan_bytes = UINT64_MAX;
   size_t many_tables = SIZE_MAX;  // in one column family; beyond it, small ones are joined (tables/small_tables.h)
+  // For StoreStats::bound_bytes. Beyond half of it, small tables with long keys are joined too. Needs `many_tables`.
+  uint64_t max_bound_bytes = UINT64_MAX;
   size_t block_cache_bytes = 256 << 20;
   // Keeps the indexes and filters of flushed tables of head in that cache, even beyond its size. That makes puts
   // cheaper. But with ascending keys, up to a thousand tables are never merged and so keep theirs.

@@ -1,5 +1,6 @@
 #include "store/tables/small_tables.h"
 
+#include <algorithm>
 #include <cstdlib>
 
 #include "base/log.h"
@@ -20,26 +21,35 @@ size_t count_tables(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
   return tables;
 }
 
+uint64_t bound_bytes(const rocksdb::SstFileMetaData& table) {
+  return table.smallestkey.size() + table.largestkey.size();
+}
+
 }  // namespace
 
 std::optional<SmallTables::Join> SmallTables::choose(const rocksdb::ColumnFamilyMetaData& family,
-                                                     const std::set<uint64_t>& left_out) {
+                                                     const std::set<uint64_t>& left_out, size_t count) {
   std::optional<Join> best;
-  uint64_t best_bytes = kTablesPerJoin * kSmallBytes;
+  uint64_t best_bytes = UINT64_MAX;
   for (const rocksdb::LevelMetaData& level : family.levels) {
     if (level.level == 0) continue;  // its tables are ordered by age
     const auto& tables = level.files;
     size_t first = 0;
-    uint64_t bytes = 0;  // from `first` to `last`
+    uint64_t bytes = 0, bounds = 0;  // from `first` to `last`
     for (size_t last = 0; last < tables.size(); ++last) {
       if (tables[last].being_compacted || left_out.contains(tables[last].file_number)) {
         first = last + 1;
-        bytes = 0;
+        bytes = bounds = 0;
         continue;
       }
       bytes += tables[last].size;
-      if (last - first == kTablesPerJoin) bytes -= tables[first++].size;
-      if (last - first + 1 < kTablesPerJoin || bytes >= best_bytes) continue;
+      bounds += bound_bytes(tables[last]);
+      if (last - first == count) {
+        bytes -= tables[first].size;
+        bounds -= bound_bytes(tables[first++]);
+      }
+      const bool are_small = bytes < std::max(count * kSmallBytes, kBytesPerBoundByte * bounds);
+      if (last - first + 1 < count || !are_small || bytes >= best_bytes) continue;
       best_bytes = bytes;
       best = Join{.level = level.level, .tables = {&tables[first], &tables[last] + 1}};
     }
@@ -51,18 +61,22 @@ void SmallTables::start(rocksdb::DB& db, std::vector<rocksdb::ColumnFamilyHandle
   thread_ = std::jthread([this, &db, families = std::move(families)](const std::stop_token& stop) {
     name_this_thread("kvd-join-tables");
     while (wait_for_small_tables(stop)) {
+      is_at_work_ = true;
       for (bool goes_on = true; goes_on && !stop.stop_requested();) {
         goes_on = false;
         for (auto* family : families) goes_on |= join_some(db, family);
       }
+      is_at_work_ = false;
     }
   });
 }
 
 void SmallTables::OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& flush) {
-  if (flush.table_properties.data_size >= kSmallBytes) return;
+  const bool is_urgent = has_heavy_bounds_();
+  if (!is_urgent && flush.table_properties.data_size >= kSmallBytes) return;
   const std::lock_guard lock(mutex_);
-  if (++new_tables_ >= kTablesPerJoin) wake_.notify_all();
+  new_tables_ += is_urgent ? kTablesPerJoin / kTablesPerEarlyJoin : 1;
+  if (new_tables_ >= kTablesPerJoin) wake_.notify_all();
 }
 
 bool SmallTables::wait_for_small_tables(const std::stop_token& stop) {
@@ -73,7 +87,9 @@ bool SmallTables::wait_for_small_tables(const std::stop_token& stop) {
 }
 
 bool SmallTables::join_some(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family) {
-  if (has_failed_ || count_tables(db, family) <= many_tables_) return false;
+  if (has_failed_) return false;
+  const bool is_early = count_tables(db, family) <= many_tables_;
+  if (is_early && !has_heavy_bounds_()) return false;
   if (db.GetOptions(family).disable_auto_compactions) return false;  // the disk is too full
   // After a failed sync, the MANIFEST may or may not name the new table. RocksDB's own merges then keep all files, but
   // CompactFiles() would delete that table.
@@ -81,7 +97,7 @@ bool SmallTables::join_some(rocksdb::DB& db, rocksdb::ColumnFamilyHandle* family
   const std::optional<Join> join = [&] {
     rocksdb::ColumnFamilyMetaData tables;
     db.GetColumnFamilyMetaData(family, &tables);
-    return choose(tables, left_out_);
+    return choose(tables, left_out_, is_early ? kTablesPerEarlyJoin : kTablesPerJoin);
   }();
   const bool goes_on = join && carry_out(*join, db, family);
   if (!has_failed_) db.EnableFileDeletions(/*force=*/false).PermitUncheckedError();
@@ -101,7 +117,7 @@ bool SmallTables::carry_out(const Join& join, rocksdb::DB& db, rocksdb::ColumnFa
   merge.status = db.CompactFiles(options, family, names, join.level, /*output_path_id=*/-1, nullptr, &merge);
   // RocksDB tells its listeners of the new tables, but not of the end.
   for (const auto& listener : db.GetDBOptions().listeners) listener->OnCompactionCompleted(&db, merge);
-  if (merge.output_file_infos.size() > kTablesPerJoin / 2)
+  if (merge.output_file_infos.size() > join.tables.size() / 2)
     for (const auto& table : merge.output_file_infos) left_out_.insert(table.file_number);
   has_failed_ = (merge.status.IsIOError() || merge.status.IsCorruption()) && !is_abandoned_merge(merge.status);
   if (has_failed_) log_error("state: failed to join small tables", {{"error", merge.status.ToString()}});
