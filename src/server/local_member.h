@@ -207,11 +207,11 @@ class LocalMember final : public Member, public MembershipObserver {
   Status open_store();
   std::function<void(Status)> on_disk_failure();
   void describe_data_directory(const kvdpb::Bootstrap& bootstrap) const;
+  Status find_whether_alone(const raft::Configuration& configuration);
   Status make_authorizer();
   void start_watches();
   void make_applier();
-  Result<raft::Transport::Options> transport_options_for(const kvdpb::Bootstrap& bootstrap,
-                                                         const raft::Configuration& configuration, bool is_new);
+  Result<raft::Transport::Options> transport_options_for(const kvdpb::Bootstrap& bootstrap, bool is_new);
   Status make_transport(const raft::Transport::Options& options);
   Status start_background_work();
   void hasten_election(const raft::Configuration& configuration);
@@ -636,8 +636,10 @@ class LocalMember final : public Member, public MembershipObserver {
   std::mutex peers_mutex_;  // held in connect_peers(), so that an older list does not replace a newer one
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
-  std::set<uint64_t> forced_out_;        // by --force-new-cluster; constant once started
+  std::set<uint64_t> forced_out_;        // by --force-new-cluster, or by a replay that ends alone; constant then
   raft::Index forced_until_;             // until this is applied, the state still shows those members
+  // The end of a replay that leaves this member alone. The engine can say so only later, and no member is added before.
+  std::optional<raft::Index> alone_until_;
   std::atomic<uint64_t> old_caller_{0};  // the last member that took this one for an earlier one, and when
   std::atomic<int64_t> old_caller_ms_{0};
   bool has_secret_incarnation_ = false;               // see stop_if_gone_back()

@@ -192,6 +192,7 @@ void LocalMember::connect_peers() {
   removed.insert(forced_out_.begin(), forced_out_.end());
   const std::vector<etcdserverpb::Member> all = members(*store_);
   for (const etcdserverpb::Member& member : all) {
+    if (forced_out_.contains(member.id())) continue;
     std::vector<std::string>& urls = listed.urls[raft::NodeId(member.id())];
     urls.assign(member.peerurls().begin(), member.peerurls().end());
     // A member that joins answers at the URLs in our hello. After `member update`, those of the flags are out of date.

@@ -6,7 +6,6 @@
 #include "base/system/files.h"
 #include "base/system/machine_memory.h"
 #include "base/utf8.h"
-#include "raft/core/configuration.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/first_members.h"
 #include "server/cluster/force_new_cluster.h"
@@ -67,16 +66,6 @@ store::StoreOptions store_options_of(const MemberOptions& options) {
   return store;
 }
 
-// Whether no other member is in the state's configuration, nor in the last one of the log.
-Result<bool> is_only_member(raft::NodeId id, const raft::Configuration& configuration, raft::Index applied,
-                            const raft::LogStore& log) {
-  const std::vector only{id};
-  if (raft::members(configuration) != only) return false;
-  const auto last = last_configuration(log, configuration, applied);
-  if (!last.ok()) return last.status();
-  return raft::members(*last) == only;
-}
-
 }  // namespace
 
 Status LocalMember::open() {
@@ -122,15 +111,17 @@ Status LocalMember::open() {
   KV_RETURN_IF_ERROR(make_authorizer());
 
   alarms_.load(*store_, id_);
+  const bool is_all_committed = *committed >= log_->last_index() || options_.force_new_cluster;
   auto answering =
       options_.force_new_cluster ? become_the_only_member(*configuration) : std::unique_ptr<raft::Transport>();
   if (!answering.ok()) return answering.status();
   KV_RETURN_IF_ERROR(find_forced_out(*configuration));
+  if (is_all_committed) KV_RETURN_IF_ERROR(find_whether_alone(*configuration));
   KV_RETURN_IF_ERROR(refuse_older_copy(*configuration));
 
   start_watches();
   make_applier();
-  auto transport_options = transport_options_for(*bootstrap, *configuration, is_new);
+  auto transport_options = transport_options_for(*bootstrap, is_new);
   if (!transport_options.ok()) return transport_options.status();
   make_engine(*configuration, !must_ask);
   transport_options->window_bytes = engine_->window_bytes();
@@ -223,6 +214,16 @@ void LocalMember::describe_data_directory(const kvdpb::Bootstrap& bootstrap) con
   }
 }
 
+// After a crash, the state may list members that were removed since. Any host could speak in their name.
+Status LocalMember::find_whether_alone(const raft::Configuration& configuration) {
+  const raft::Index applied(store_->applied_index());
+  auto removed = removed_until_alone(*log_, configuration, applied, id_);
+  if (!removed.ok() || !*removed) return removed.status();
+  forced_out_.merge(**removed);
+  alone_until_ = std::max(log_->last_index(), applied);
+  return {};
+}
+
 Status LocalMember::make_authorizer() {
   auto authorizer = Authorizer::make(
       {options_.auth_token, options_.auth_token_ttl_ms, cluster_id_}, *store_, Clock::system(),
@@ -284,9 +285,7 @@ void LocalMember::make_applier() {
   applier_->limit_writes(std::min(options_.max_bytes_under_way / kCopiesInBatch, MemberOptions().max_bytes_under_way));
 }
 
-Result<raft::Transport::Options> LocalMember::transport_options_for(const kvdpb::Bootstrap& bootstrap,
-                                                                    const raft::Configuration& configuration,
-                                                                    bool is_new) {
+Result<raft::Transport::Options> LocalMember::transport_options_for(const kvdpb::Bootstrap& bootstrap, bool is_new) {
   raft::Transport::Options transport = peer_port_options();
   if (bootstrap.members().empty()) {  // this member has joined
     for (const auto& [name, urls] : options_.initial_cluster)
@@ -307,11 +306,8 @@ Result<raft::Transport::Options> LocalMember::transport_options_for(const kvdpb:
   };
   transport.answer_http = [this](std::string_view path) { return answer_http(path); };
   transport.on_removed = [this](raft::NodeId by) { was_disowned(by); };
-  const auto is_alone = is_only_member(raft::NodeId(id_), configuration, raft::Index(store_->applied_index()), *log_);
-  if (!is_alone.ok()) return is_alone.status();
-  // The engine can say so only after the replay. No member is added before that.
-  transport.lists_all_members = [this, was_alone = *is_alone, last = log_->last_index()] {
-    return engine_->leads_alone() || (was_alone && raft::Index(store_->applied_index()) <= last);
+  transport.lists_all_members = [this] {
+    return engine_->leads_alone() || (alone_until_ && raft::Index(store_->applied_index()) <= *alone_until_);
   };
   transport.is_new = bootstrap.unproven();
   transport.on_greeted = [this](const raft::Greeting& greeting) { was_greeted(greeting); };

@@ -6,6 +6,7 @@ usage: lone_peer_port_test.py KVD
 import contextlib
 import ctypes
 import itertools
+import signal
 import socket
 import struct
 import unittest
@@ -15,6 +16,7 @@ from kvd_process import until
 from one_member import BUDGET_MIB, OneMember
 
 MESSAGE, PING, PAYLOAD = 1, 2, 4
+REMOVED_SENDER = 5
 XXH3 = ctypes.CFUNCTYPE(ctypes.c_uint64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)(
     ("XXH3_64bits_withSeed", ctypes.CDLL("libxxhash.so.0")))
 
@@ -59,9 +61,9 @@ class LonePeerPort(OneMember):
         with Outsider(self.member.peer) as first:
             self.ids = first.ids
 
-    def expect_users(self):
+    def log_in(self):
         self.assertTrue(self.member.running(), self.member.log())
-        self.assertIn("token", self.member.call("/v3/auth/authenticate", {"name": "root", "password": "p"}, timeout=60))
+        return self.member.call("/v3/auth/authenticate", {"name": "root", "password": "p"}, timeout=60)["token"]
 
     def test_frames_take_little_memory(self):
         forward = b"\x09" + struct.pack("<QQ", 100, self.ids[1]) + varint(1) + b"\1" + varint(63 << 20) + bytes(63 << 20)
@@ -71,24 +73,33 @@ class LonePeerPort(OneMember):
                 self.assertEqual(outsider.refusal, 0)
                 self.assertTrue(outsider.is_read(PAYLOAD, b"not decoded"))
                 self.assertFalse(outsider.is_read(kind, body))
-        self.expect_users()
+        self.log_in()
         self.assertLess(self.peak_mib(), BUDGET_MIB // 2)
 
+    def crash_and_greet(self, *ids):
+        """Returns the refusal of a hello that comes as soon as the port is open again."""
+        self.member.end()
+        self.member.start()
+        refusal = None
+        while self.member.running() and refusal is None:
+            with contextlib.suppress(ConnectionError, struct.error), Outsider(self.member.peer, *ids) as outsider:
+                refusal = outsider.refusal
+        until(lambda: not self.member.running() or self.member.serves())
+        return refusal
+
     def test_hellos_do_not_stop_it_while_it_replays_its_users(self):
-        def is_answered():
-            with contextlib.suppress(ConnectionError, struct.error), Outsider(self.member.peer, 1, self.ids[1]):
-                return True
-
-        def greet_at_once():
-            while self.member.running() and not is_answered():
-                pass
-
         for _ in range(5):
-            self.member.end()
-            self.member.start()
-            greet_at_once()
-            until(lambda: not self.member.running() or self.member.serves())
-            self.expect_users()
+            self.crash_and_greet(1, self.ids[1])
+            self.log_in()
+
+    def test_a_removed_member_is_not_heard_while_its_removal_is_replayed(self):
+        learner = {"peerURLs": ["http://127.0.0.1:1"], "isLearner": True}
+        learner_id = self.member.call("/v3/cluster/member/add", learner, 60, self.log_in())["member"]["ID"]
+        self.member.end(signal.SIGTERM)  # so that the state on the disk lists it
+        until(self.member.start().serves)
+        self.member.call("/v3/cluster/member/remove", {"ID": learner_id}, 60, self.log_in())
+        for _ in range(5):
+            self.assertEqual(self.crash_and_greet(*self.ids, int(learner_id)), REMOVED_SENDER)
 
 
 if __name__ == "__main__":

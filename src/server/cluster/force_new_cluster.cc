@@ -140,4 +140,14 @@ Result<ForcedCluster> unapplied_force(const raft::LogStore& log, Configuration c
   return forced;
 }
 
+Result<std::optional<std::set<uint64_t>>> removed_until_alone(const raft::LogStore& log, Configuration configuration,
+                                                              Index applied, uint64_t self) {
+  std::optional<std::set<uint64_t>> removed(std::in_place);
+  const auto last = after_changes(log, std::move(configuration), applied + 1, log.last_index(), &*removed);
+  if (!last.ok()) return last.status();
+  removed->erase(self);
+  if (raft::members(*last) != std::vector{NodeId(self)}) removed.reset();
+  return removed;
+}
+
 }  // namespace kv::server

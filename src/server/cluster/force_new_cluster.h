@@ -9,6 +9,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <set>
 #include <vector>
 
@@ -43,5 +44,10 @@ struct ForcedCluster {
 // at every start. Those who leave must not be heard for a moment, or their leader could replace this member's state.
 Result<ForcedCluster> unapplied_force(const raft::LogStore& log, raft::Configuration configuration, raft::Index applied,
                                       uint64_t self);
+
+// The members that the log removes after `applied`, if `self` is the only one at its end. nullopt otherwise.
+Result<std::optional<std::set<uint64_t>>> removed_until_alone(const raft::LogStore& log,
+                                                              raft::Configuration configuration, raft::Index applied,
+                                                              uint64_t self);
 
 }  // namespace kv::server
