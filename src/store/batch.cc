@@ -452,10 +452,11 @@ Result<int64_t> Batch::delete_keys(KeyRange range, etcdserverpb::DeleteRangeResp
     }));
     changes_.reserve(found.size());
     std::string_view key;
-    size_t key_begin = 0;
+    size_t key_begin = 0, longest = 0;
     for (const Found& f : found) {
       key = std::string_view(keys).substr(key_begin, f.key_end - key_begin);
       key_begin = f.key_end;
+      longest = std::max(longest, key.size());
       Record before;
       before.mod = f.mod;
       before.lease = f.lease;
@@ -464,7 +465,7 @@ Result<int64_t> Batch::delete_keys(KeyRange range, etcdserverpb::DeleteRangeResp
     deleted += static_cast<int64_t>(found.size());
     if (more) range.begin = from = std::string(key) + '\0';
     KV_RETURN_IF_ERROR(write_piece_if_full());
-    if (more) context_.database->wait_for_merges();
+    if (longest > kUsualKeyBytes) context_.database->wait_for_merges();
   }
   return deleted;
 }
@@ -554,7 +555,7 @@ Status Batch::delete_keys_of(int64_t lease) {
   for (std::string from;;) {
     const Result<std::vector<std::string>> keys = leases_.keys(*context_.database, lease, from, context_.piece_bytes);
     if (!keys.ok() || keys->empty()) return keys.status();
-    size_t bytes = 0;
+    size_t bytes = 0, longest = 0;
     for (const std::string& key : *keys) {
       Record before;
       const Result<bool> found = newest(key, Values::kIgnored, &before);
@@ -562,10 +563,11 @@ Status Batch::delete_keys_of(int64_t lease) {
       if (*found && !before.tombstone && before.lease == lease) change(key, tombstone(), &before);
       KV_RETURN_IF_ERROR(write_piece_if_full());
       bytes += key.size() + kAroundChange;
+      longest = std::max(longest, key.size());
     }
+    if (longest > kUsualKeyBytes) context_.database->wait_for_merges();
     if (bytes < context_.piece_bytes) return {};
     from = keys->back() + '\0';
-    context_.database->wait_for_merges();
   }
 }
 

@@ -111,7 +111,8 @@ class BatchNodes final : public NodeWriter {
       if (more) from = paths.back() + '\0';
       for (const std::string& path : paths) batch_.nodes_.remove_directory(path);
       KV_RETURN_IF_ERROR(batch_.write_piece_if_full());
-      if (more) batch_.context_.database->wait_for_merges();
+      if (std::ranges::any_of(paths, [](const std::string& path) { return path.size() > kUsualKeyBytes; }))
+        batch_.context_.database->wait_for_merges();
     }
     return {};
   }

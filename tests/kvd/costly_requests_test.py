@@ -400,8 +400,22 @@ class CostlyRequests(OneMember):
             until(lambda: self.metric('"ResourceExhausted",grpc_method="Snapshot"') == 1, what="a refusal of the second backup")
         for number in range(40, 200):
             until(lambda: put(number), seconds=120, what="room for long keys")
-        until(lambda: "defragmentation finished" in self.member.log(), seconds=120)
         self.expect_little_memory()
+
+    def test_long_keys_in_tables_that_can_not_be_joined_cause_a_defragmentation(self):
+        def restart(*flags):
+            self.member.end(signal.SIGTERM)  # which flushes a table to level 0
+            self.member.flags += flags
+            until(self.member.start().serves)
+
+        restart("--memory-budget=2GiB")
+        for table in "123":
+            for first_or_last in "az":
+                self.member.put((first_or_last + table).ljust(1_500_000, "k"), "", timeout=60)
+            restart()
+        self.assertNotIn("defragmentation", self.member.log())
+        restart(f"--memory-budget={BUDGET_MIB}MiB")
+        until(lambda: "defragmentation finished" in self.member.log(), seconds=120)
 
     def test_a_message_of_a_stream_has_few_fields(self):
         unknown = field(15, b"") * 10_000

@@ -72,8 +72,8 @@ class Database {
   // are being flushed. RocksDB alone would let three of them fill, each with a large value beyond its size. It also
   // waits for merges: see StoreOptions::max_unmerged_scan_bytes.
   void wait_for_memory(size_t bytes) const;
-  // Call it between the pieces of a large deletion, which can't be refused like a put. It waits while new tables of
-  // long keys pile up behind a running merge, for ten seconds at most. So it must not run on the thread of heartbeats.
+  // Call it while long keys are deleted, which can't be refused like their puts. It waits while their tables pile up
+  // behind a running merge, for ten seconds at most. So it must not run on the thread of heartbeats.
   void wait_for_merges() const;
   // For background work. While RocksDB is behind with its flushes or compactions, each such write first waits long
   // enough to keep these writes below kBackgroundBytesPerSecond, so that clients get the disk. `wait` waits, or returns
