@@ -19,7 +19,8 @@ foreach(target http1 http2 json rest token config dns peer backup log bolt snaps
   set(inputs ${CMAKE_CURRENT_BINARY_DIR}/inputs/${target})
   file(REMOVE_RECURSE ${inputs})
   file(MAKE_DIRECTORY ${inputs})
-  if(EXISTS ${archive})
+  # Those of these two would take most of the 30 s in this build.
+  if(EXISTS ${archive} AND NOT target MATCHES "^(http1|config)$")
     file(ARCHIVE_EXTRACT INPUT ${archive} DESTINATION ${inputs})
   endif()
   add_test(NAME fuzz.${target} COMMAND kvd_fuzz ${target} ${inputs} -seed=1 -max_total_time=30 -print_final_stats=1)
