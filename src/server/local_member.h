@@ -636,7 +636,7 @@ class LocalMember final : public Member, public MembershipObserver {
   std::mutex peers_mutex_;  // held in connect_peers(), so that an older list does not replace a newer one
   PeerTable peer_table_;
   PeerHosts peer_hosts_{options_.data_dir};
-  std::set<uint64_t> forced_out_;        // by --force-new-cluster, or by a replay that ends alone; constant then
+  std::set<uint64_t> forced_out_;        // by --force-new-cluster or find_whether_alone(); constant once started
   raft::Index forced_until_;             // until this is applied, the state still shows those members
   // The end of a replay that leaves this member alone. The engine can say so only later, and no member is added before.
   std::optional<raft::Index> alone_until_;

@@ -1,6 +1,6 @@
 """Hostile clients. Each attack takes a `Victim`, and goes on until its process is ended.
 
-Each of them once made a member slow, made it use too much memory, or crashed it. `prepare` writes the data that they need.
+They repeat the ways in which members were once made slow, filled or crashed. `prepare` writes the data that they need.
 """
 import contextlib
 import dataclasses
@@ -328,6 +328,6 @@ def replayed_hellos(victim):
     rounds(100, connect)
 
 
-ATTACKS = (large_heads, commas, inflated_messages, unended_requests, resets, untaken_answers, closed_windows, repeated_ranges,
-           heads_of_waits, slow_histories, crowded_leases, endless_lines, tiny_chunks, unfinished_bodies, many_watches,
-           idle_connections, false_logins, replayed_hellos)
+FLOODS = (large_heads, inflated_messages, resets, untaken_answers, endless_lines, unfinished_bodies, many_watches, idle_connections)
+ATTACKS = (*FLOODS, commas, unended_requests, closed_windows, repeated_ranges, heads_of_waits, slow_histories, crowded_leases,
+           tiny_chunks, false_logins, replayed_hellos)

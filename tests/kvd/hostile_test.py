@@ -18,7 +18,7 @@ import time
 import unittest
 from pathlib import Path
 
-from attacks import ATTACKS, EIGHT_LARGE_IN_JSON, Victim, prepare
+from attacks import ATTACKS, EIGHT_LARGE_IN_JSON, FLOODS, Victim, prepare
 from kvd_process import b64, cluster, free_port, succeeds, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
@@ -84,15 +84,17 @@ class Hostile(unittest.TestCase):
         call("/v3/auth/enable", {})
         return [call("/v3/auth/authenticate", {"name": name, "password": "p"})["token"] for name in ("root", "guest")]
 
-    def withstand(self, attacks, client, also=lambda: None, root=None):
+    def withstand(self, attacks, client, also=lambda: None, root=None, at_full_priority=()):
         """`attacks` are pairs of an attack and its victim. `also` is a further step in each round of honest calls."""
+        self.assertEqual(client.call("/health")["health"], "true")
         lease = client.call("/v3/lease/grant", {"TTL": 600})
         attackers = [multiprocessing.Process(target=attack, args=(victim,), name=attack.__name__, daemon=True) for attack, victim in attacks]
-        for attacker in attackers:
+        for (attack, _), attacker in zip(attacks, attackers):
             attacker.start()
             self.addCleanup(attacker.kill)
-            # Real attackers have their own cores. Here, some of them would take nearly all of the member's.
-            os.setpriority(os.PRIO_PROCESS, attacker.pid, os.getpriority(os.PRIO_PROCESS, 0) + 15)
+            # Real attackers have their own cores. Here, all of them together would take nearly all of the member's.
+            if attack not in at_full_priority:
+                os.setpriority(os.PRIO_PROCESS, attacker.pid, os.getpriority(os.PRIO_PROCESS, 0) + 15)
         slowest, rounds, end = 0, 0, time.monotonic() + SECONDS
         while time.monotonic() < end:
             begin, value = time.monotonic(), b64(str(rounds))
@@ -119,7 +121,7 @@ class Hostile(unittest.TestCase):
     def test_from_the_address_of_a_client_that_keeps_its_connection(self):
         self.start(1)
         client = self.enterContext(contextlib.closing(Honest(self.member.client)))
-        self.withstand([(attack, Victim(self.member.client, self.tls_port)) for attack in CHOSEN], client)
+        self.withstand([(attack, Victim(self.member.client, self.tls_port)) for attack in CHOSEN], client, at_full_priority=FLOODS)
 
     def test_from_strangers_and_a_user_at_a_leader_with_few_files(self):
         # The members share the cores with the attackers, so they get more time than usual.
