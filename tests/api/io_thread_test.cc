@@ -362,10 +362,12 @@ class QuietMember final : public TurnMember {
   const Origin& origin() const override { return origin_; }
 
   uint64_t user() const override { return logged_in ? 1 : 0; }
+  bool logs_in() const override { return waits_for_login; }
   bool has_priority() const override { return origin_ == kPriorityClient; }
 
   bool gone = false;
   bool logged_in = false;
+  bool waits_for_login = false;
 
  private:
   IoThread& thread_;
@@ -496,6 +498,39 @@ TEST_F(MakePlace, A_crowd_of_strangers_gives_way_though_each_has_its_own_network
   }
   EXPECT_TRUE(thread_->make_place({.newcomer = {30, 1}, .idle_before_ms = now_ms(), .users_first = true}));
   EXPECT_FALSE(members_[5]->gone) << "they are no crowd any more";
+}
+
+class MakePlaceAmongStrangers : public MakePlace {
+ protected:
+  MakePlaceAmongStrangers() {
+    for (int i = 0; i < 30; ++i) add({1, 1})->logged_in = true;
+  }
+  std::shared_ptr<QuietMember> arrive(uint64_t network) {
+    EXPECT_TRUE(thread_->make_place({.newcomer = {network, 1}, .idle_before_ms = now_ms(), .users_first = true}));
+    return add({network, 1});
+  }
+};
+
+TEST_F(MakePlaceAmongStrangers, A_network_that_has_many_gives_way_before_an_older_stranger) {
+  const auto honest = add({2, 1});
+  for (uint64_t i = 0; i < 40; ++i) add({3 + i % 2, 1})->waits_for_login = true;
+  for (uint64_t i = 0; i < 200; ++i) arrive(3 + i % 2);
+  EXPECT_FALSE(honest->gone);
+}
+
+TEST_F(MakePlaceAmongStrangers, A_waiting_login_outlasts_a_flood_that_never_repeats_a_network) {
+  const auto honest = add({2, 1});
+  honest->waits_for_login = true;
+  for (uint64_t network = 100; network < 140; ++network) add({network, 1});
+  for (uint64_t network = 200; network < 400; ++network) arrive(network);
+  EXPECT_FALSE(honest->gone);
+}
+
+TEST_F(MakePlaceAmongStrangers, New_connections_get_their_time_in_such_a_flood_of_logins) {
+  for (uint64_t network = 100; network < 140; ++network) add({network, 1})->waits_for_login = true;
+  const std::vector honest = {arrive(2), arrive(2), arrive(2)};
+  for (uint64_t network = 200; network < 400; ++network) arrive(network)->waits_for_login = true;
+  for (const auto& one : honest) EXPECT_FALSE(one->gone);
 }
 
 TEST_F(MakePlace, Priority_clients_get_and_keep_three_quarters) {

@@ -5,7 +5,9 @@ usage: file_limit_test.py KVD
 """
 import contextlib
 import glob
+import http.client
 import itertools
+import json
 import os
 import resource
 import selectors
@@ -98,6 +100,40 @@ class FileLimit(unittest.TestCase):
         crowd_comes(LIMIT)
         for connection in kept:
             check_health(connection)
+
+    def test_a_login_outlasts_the_newer_connections_of_strangers(self):
+        member = Member(self.limited(), "m0", self.directory + "/data", self.directory + "/log", ["--bcrypt-cost=14"])
+        self.addCleanup(member.start().end)
+        until(member.serves)
+        login = {"name": "root", "password": "p"}
+        member.call("/v3/auth/user/add", login, timeout=60)
+        member.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, timeout=60)
+        member.call("/v3/auth/user/add", {**login, "name": "honest"}, timeout=60)
+        member.call("/v3/auth/enable", {}, timeout=60)
+        token = member.call("/v3/auth/authenticate", login, timeout=60)["token"]
+
+        def post(source, path, body, headers={}):
+            connection = http.client.HTTPConnection("127.0.0.1", member.client, timeout=120, source_address=(source, 0))
+            self.addCleanup(connection.close)
+            connection.request("POST", path, json.dumps(body), headers)
+            return connection
+
+        # The busiest host is a user's, so the strangers are the ones who give way.
+        for _ in range(10):
+            post("127.0.1.1", "/v3/kv/range", {"key": b64("k")}, {"Authorization": token}).getresponse().read()
+        honest = post("127.0.2.1", "/v3/auth/authenticate", {**login, "name": "honest"})
+        with selectors.DefaultSelector() as selector, contextlib.ExitStack() as crowd:
+            selector.register(honest.sock, selectors.EVENT_READ)
+            for number in range(5 * LIMIT):
+                if selector.select(0):
+                    break
+                source = f"127.{1 + number // 256}.{number % 256}.1"
+                with contextlib.suppress(ConnectionError):
+                    one = crowd.enter_context(socket.create_connection(("127.0.0.1", member.client), 120, (source, 0)))
+                    one.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
+                    one.recv(1)
+            answer = honest.getresponse()
+            self.assertEqual(answer.status, 200, answer.read())
 
     def test_a_write_that_gives_up_its_connection_is_answered(self):
         """After silence, curl would send it again by itself."""

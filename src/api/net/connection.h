@@ -69,7 +69,7 @@ class Connection final : public TurnMember, private SessionHost, private Timer {
            !session_->idle();
   }
   bool take_new_login() { return client_->new_login.exchange(false, std::memory_order_relaxed); }
-  bool logs_in() const { return client_->logins.load(std::memory_order_relaxed) > 0; }
+  bool logs_in() const override { return client_->logins.load(std::memory_order_relaxed) > 0; }
   void set_hoards(bool hoards) { client_->hoards.store(hoards, std::memory_order_relaxed); }
   void room_may_have_grown() {
     if (state_ == State::kTalking) session_->room_may_have_grown();

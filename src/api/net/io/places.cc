@@ -1,7 +1,12 @@
 #include "api/net/io/places.h"
 
+#include <absl/container/flat_hash_map.h>
+
+#include <algorithm>
 #include <optional>
 #include <utility>
+
+#include "base/keyed_hash.h"
 
 namespace kv::api {
 namespace {
@@ -9,6 +14,7 @@ namespace {
 // When a busy host must give up a connection: how many of them are asked whether they are idle.
 constexpr size_t kMostLookedAt = 64;
 constexpr size_t kManyOfAll = 16;  // more than this part of all members is many
+constexpr size_t kFew = 4;         // of one host or network
 
 // Finds the member that has been idle for the longest time, if that began at `latest_ms` or before.
 class Idlest {
@@ -49,7 +55,7 @@ TurnMember* Places::choose(const Wanted& wanted) {
   if (wanted.short_call_places > 0) return find_among_short_calls(wanted);
   TurnMember* const goes = find_dispensable(wanted);
   if (!wanted.users_first || (goes != nullptr && !goes->has_user())) return goes;
-  TurnMember* const stranger = oldest_of_a_crowd_of_strangers();
+  TurnMember* const stranger = find_in_crowd_of_strangers();
   return stranger != nullptr ? stranger : goes;
 }
 
@@ -59,7 +65,6 @@ TurnMember* Places::choose_any(const Wanted& wanted) {
 }
 
 TurnMember* Places::find_among_short_calls(const Wanted& wanted) {
-  constexpr size_t kFew = 4;
   const Origin& newcomer = wanted.newcomer;
   const auto *busier = by_origin_.busier_than(newcomer), *own = by_origin_.of(newcomer);
   if ((busier != nullptr && by_origin_.size_of(busier->front()->origin().network) > kFew) ||
@@ -74,15 +79,28 @@ TurnMember* Places::find_among_short_calls(const Wanted& wanted) {
   return oldest != nullptr ? oldest->member.get() : nullptr;
 }
 
-TurnMember* Places::oldest_of_a_crowd_of_strangers() const {
-  const Member* oldest = nullptr;
-  size_t strangers = 0;
+// By age alone, one host that opens connections quickly would push out every login before its password is compared.
+TurnMember* Places::find_in_crowd_of_strangers() const {
+  struct Group {
+    size_t size = 0;
+    const Member* oldest = nullptr;
+
+    void add(const Member& one) {
+      if (size++ == 0 || one.number < oldest->number) oldest = &one;
+    }
+  };
+  Group logins, others;
+  absl::flat_hash_map<uint64_t, Group, KeyedHash> networks;
   for (const auto& [member, kept] : members_) {
     if (member->has_user()) continue;
-    ++strangers;
-    if (oldest == nullptr || kept.number < oldest->number) oldest = &kept;
+    (member->logs_in() ? logins : others).add(kept);
+    networks[member->origin().network].add(kept);
   }
-  return strangers > members_.size() / 2 ? oldest->member.get() : nullptr;
+  if (logins.size + others.size <= members_.size() / 2) return nullptr;
+  const Group& busiest =
+      std::ranges::max_element(networks, {}, [](const auto& one) { return one.second.size; })->second;
+  if (busiest.size > std::max(members_.size() / kManyOfAll, kFew)) return busiest.oldest->member.get();
+  return (logins.size > others.size ? logins : others).oldest->member.get();
 }
 
 TurnMember* Places::find_dispensable(const Wanted& wanted) {

@@ -18,7 +18,8 @@ class Places {
   struct Wanted {
     Origin newcomer;
     int64_t idle_before_ms;  // a member that has been idle since then may go, whatever its host has
-    // While most members have no user, the oldest of those goes instead of a user's, or of none.
+    // While most members have no user, one of those goes instead of a user's, or of none. It is the oldest of a
+    // network that has many of them, or else of all. Waiting logins are spared then, unless they are the majority.
     bool users_first = false;
     // Above 0: the limit of a port of short calls, where no connection needs to stay. The oldest member goes, so a host
     // can send a few probes at once. Only those that have more than a few give up their own.
@@ -46,7 +47,7 @@ class Places {
 
   TurnMember* find_dispensable(const Wanted& wanted);
   TurnMember* find_among_short_calls(const Wanted& wanted);
-  TurnMember* oldest_of_a_crowd_of_strangers() const;
+  TurnMember* find_in_crowd_of_strangers() const;
 
   uint64_t added_ = 0;
   std::unordered_map<TurnMember*, Member> members_;

@@ -27,6 +27,8 @@ class TurnMember : public std::enable_shared_from_this<TurnMember> {
   // The user that a call on it has proved, as in ClientRecord. On the thread.
   virtual uint64_t user() const { return 0; }
   bool has_user() const { return user() != 0; }
+  // Whether a login on it waits for the comparison of its password. On the thread.
+  virtual bool logs_in() const { return false; }
   // As in ClientRecord. It then waits in the users' line, and gains nothing else. On the thread.
   virtual bool is_vouched() const { return false; }
   // Whether it comes from one of --priority-clients. Never changes.
