@@ -18,7 +18,7 @@ kvd_library(kv_server
           cluster/force_new_cluster.cc cluster/join.cc guards/maintenance_metrics.cc cluster/member_changes_thread.cc cluster/peer_http.cc members/peer_hosts.cc members/peer_table.cc members/removal.cc
           recipes/elections.cc replica/apply_pipeline.cc replica/engine.cc cluster/first_start_inquiry.cc snapshots/incoming_snapshot.cc auth/jwt.cc call/leaderless.cc leases/lease_shares.cc leases/lease_thread.cc recipes/locks.cc apply/long_commands.cc reads/long_reads.cc call/compared_values.cc call/read_weight.cc auth/known_logins.cc auth/login_limit.cc member.cc
           member_auth.cc member_cluster.cc member_guards.cc member_history.cc member_keys.cc member_leases.cc member_maintenance.cc
-          member_metrics.cc member_nodes.cc member_start.cc member_stats.cc
+          member_metrics.cc member_nodes.cc member_start.cc member_stats.cc member_writes.cc
           recipes/own_watch.cc auth/passwords.cc streams/range_stream.cc auth/simple_tokens.cc apply/slow_calls.cc
           snapshots/piece_window.cc snapshots/snapshot_metrics.cc snapshots/snapshot_receiver.cc snapshots/snapshot_sender.cc guards/space_guard.cc call/transfers.cc recipes/turn.cc cluster/unused_flags.cc streams/watch_stream.cc data/log_archiver.cc members/quorum_report.cc
           apply/log_search.cc auth/catch_up.cc

@@ -1,6 +1,7 @@
 // The one implementation of Member, behind its interface. What a call does is in member_keys.cc, member_leases.cc,
-// member_cluster.cc, member_maintenance.cc, member_guards.cc and member_auth.cc; how the member is put together,
-// started and stopped in member.cc and member_history.cc. Included by these alone.
+// member_cluster.cc, member_maintenance.cc, member_guards.cc and member_auth.cc; what all writes pass in
+// member_writes.cc; how the member is put together, started and stopped in member.cc, member_start.cc and
+// member_history.cc. Included by these alone.
 #pragma once
 
 #include <algorithm>
@@ -351,6 +352,8 @@ class LocalMember final : public Member, public MembershipObserver {
   bool is_open_to_all() const { return trusts_own_state() && !store_->auth_enabled(); }
   // Asks for the read barrier that makes this member ready, unless it is. Any thread.
   void catch_up();
+  // After a read barrier. Any thread.
+  void become_ready();
   void read_for_health(const SharedReads::Done& done);
 
   // ---- how calls are served ----
@@ -410,9 +413,14 @@ class LocalMember final : public Member, public MembershipObserver {
   std::optional<Denial> find_denial(const CallContext& call, const kvdpb::Command& command) const;
   // The same, and counts those keys. That may take long.
   Status judge_again(const CallContext& call, const kvdpb::Command& command) const;
-  // Calls `then` with an error, or with Ok and the command if it is permitted after all.
-  void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial,
-                      absl::AnyInvocable<void(Status, kvdpb::Command*)> then);
+  // Goes on with a write that has waited. Gets an error, or Ok and the command.
+  using Resume = absl::AnyInvocable<void(Status, kvdpb::Command*)>;
+  // Resumes it with Ok if it is permitted after all.
+  void confirm_denial(CallPtr call, const kvdpb::Command& command, Denial denial, Resume then);
+  // Before its first read barrier, this member's rights may be far too old to keep any write out.
+  void wait_until_ready(CallPtr call, const kvdpb::Command& command, Resume then);
+  // For a command that has waited as bytes. The call's own thread serves many clients.
+  void parse_on_worker(CallPtr call, std::string bytes, Resume then);
 
   // Whether the memory budget allows the keys that a command of `bytes` writes.
   Status check_long_keys(const kvdpb::Command& command, size_t bytes) const;
@@ -447,63 +455,16 @@ class LocalMember final : public Member, public MembershipObserver {
   // How many bytes the writes under way may copy. `copied_bytes`: as for SpaceGuard.
   size_t room_for_copies(size_t copied_bytes);
 
-  // `permitted`: confirm_denial() has said so.
   template <typename Response>
-  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done, bool permitted = false) {
-    const CallContext& call = *client;
-    command.set_at_revision(call.at_revision);
-    if (is_disowned_) return done(errors::stopped(), {});
-    if (Status refused = require_leader(call); !refused.ok()) return done(std::move(refused), {});
-    const size_t bytes = command.ByteSizeLong();
-    if (bytes > std::min(options_.max_request_bytes, raft::kMaxEntryBytes)) return done(errors::too_large(), {});
-    if (Status refused = check_long_keys(command, bytes); !refused.ok()) return done(std::move(refused), {});
-    if (Status refused = alarms_.refuses(command); !refused.ok()) return done(std::move(refused), {});
-    // A login must work, or the data could not be saved.
-    if (has_lost_log_ && !has_other_voters_ && !call.by_member && !command.has_auth_token())
-      return done(errors::deleted_log(), {});
-    if (auto denial = permitted ? std::nullopt : find_denial(call, command)) {
-      return confirm_denial(client, command, *std::move(denial),
-                            [this, client, done = std::move(done)](Status status, kvdpb::Command* same) mutable {
-                              if (!status.ok()) return done(std::move(status), {});
-                              propose<Response>(client, *same, std::move(done), /*permitted=*/true);
-                            });
-    }
-    const size_t cost = space_cost(command);
-    // A short deletion, or one alone, must always be possible: it is how space is freed.
-    constexpr size_t kShortBytes = 1 << 10;
-    if (cost == 0 && bytes > kShortBytes && !space_.admit_to_log(bytes) && calls_.size() > 0)
-      return done(errors::too_many_requests(), {});
-    if (const auto room = ask_for_space(cost); room != SpaceGuard::Verdict::kRoom)
-      return raise_no_space(room, [done = std::move(done)]() mutable { done(errors::no_space(), {}); });
-    const size_t most_copied = std::min(copied_values(command) * options_.max_request_bytes, store::kMaxCopiedBytes);
-    Completion completion = [done = std::move(done)](Status status, google::protobuf::Message* response) mutable {
+  void propose(const CallPtr& client, kvdpb::Command& command, Done<Response> done) {
+    admit(client, command, [done = std::move(done)](Status status, google::protobuf::Message* response) mutable {
       auto* const own = static_cast<Response*>(response);
       done(std::move(status), own != nullptr ? std::move(*own) : Response());
-    };
-    const auto turn = make_turn(call, command, most_copied, completion);
-    const int64_t began_ms = now_ms();
-    const auto number = calls_.add(bytes, began_ms + request_timeout_ms(), completion, client);
-    if (!number.ok()) return completion(number.status(), nullptr);
-    command.set_origin(id_);
-    command.set_call(*number);
-    // The user in whose name it is applied.
-    if (!call.identity.nobody()) {
-      command.set_user(call.identity.user);
-      command.set_auth_revision(call.identity.revision);
-    }
-    if (call.by_member) command.set_by_member(true);
-    if (options_.record_authors) sign(call, began_ms, &command);
-    if (command.at_revision() != 0) {
-      kvdpb::Command outer;
-      outer.mutable_repeated_change()->Swap(&command);
-      command.Swap(&outer);
-    }
-    if (turn) return submit_in_turn(turn, most_copied, call, command.SerializeAsString(), *number);
-    // NOSPACE must not refuse the writes for which there was room when they arrived.
-    const bool raises_no_space =
-        call.by_member && command.has_alarm() && command.alarm().alarm() == etcdserverpb::NOSPACE;
-    submit(command.SerializeAsString(), *number, call.deadline_ms, raises_no_space ? Order::kLast : Order::kAny);
+    });
   }
+  // Checks all that may keep a command out of the log, and then proposes it. `permitted`: confirm_denial() has said so.
+  void admit(const CallPtr& client, kvdpb::Command& command, Completion completion, bool permitted = false);
+  void propose_admitted(const CallPtr& client, kvdpb::Command& command, size_t bytes, Completion completion);
 
   // Adds the author and the time (--record-authors).
   static void sign(const CallContext& call, int64_t monotonic_ms, kvdpb::Command* command);

@@ -121,12 +121,14 @@ void LocalMember::fail(Status status) {
 void LocalMember::catch_up() {
   if (is_ready_) return;
   Engine::ReadReady ready = [this](const Status& status) {
-    if (!status.ok()) return;  // the worker asks again
-    catch_up_.confirmed();
-    is_ready_ = true;
-    (void)heavy_work_.push([this] { catch_up_.record(); });
+    if (status.ok()) become_ready();  // otherwise the worker asks again
   };
   (void)engine_->read(ready);
+}
+
+void LocalMember::become_ready() {
+  catch_up_.confirmed();
+  if (!is_ready_.exchange(true)) (void)heavy_work_.push([this] { catch_up_.record(); });
 }
 
 void LocalMember::make_engine(const raft::Configuration& configuration, bool takes_part) {

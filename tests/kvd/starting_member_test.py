@@ -14,7 +14,7 @@ import tempfile
 import unittest
 
 from http2 import DATA, PREFACE, SETTINGS, Connection, frame, head
-from kvd_process import Member, cluster, until
+from kvd_process import Member, Refused, b64, cluster, succeeds, until
 
 KVCTL = os.path.abspath(sys.argv.pop(2))
 KVD = os.path.abspath(sys.argv.pop(1))
@@ -82,6 +82,39 @@ class StartingMember(unittest.TestCase):
 
     def test_kvctl_takes_it_as_the_last_resort(self):
         self.assertIn("m1", self.kvctl([self.starting, self.missing], "member", "list", "--consistency=s"))
+
+
+class ReturningMember(unittest.TestCase):
+    def test_a_strangers_write_raises_no_alarm_where_auth_enable_was_missed(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-returning-"))
+        members = cluster(KVD, directory, 3, flags=["--bcrypt-cost=4", f"--quota-backend-bytes={1 << 20}"])
+        for member in members:
+            self.addCleanup(member.start().end)
+        returning, *others = members
+        until(returning.serves)
+        returning.end(signal.SIGTERM)
+        root = {"name": "root", "password": "p"}
+        until(others[0].has_applied_all)
+        others[0].call("/v3/auth/user/add", root, 60)
+        others[0].call("/v3/auth/user/grant", {"user": "root", "role": "root"}, 60)
+        others[0].call("/v3/auth/enable", {}, 60)
+        for other in others:
+            other.end()
+        until(returning.start().health)
+        # Its own state would let the write in, and find that it exceeds the quota.
+        with self.assertRaisesRegex(Refused, "timed out"):
+            returning.put("k", "v" * 1_100_000, 120)
+        for other in others:
+            other.start()
+
+        def strangers_put_is_judged():
+            with self.assertRaises(Refused) as refused:
+                returning.put("k", "v" * 1_100_000, 120)
+            return "user name is empty" in str(refused.exception)
+
+        until(strangers_put_is_judged)
+        token = succeeds(lambda: returning.call("/v3/auth/authenticate", root, 60))["token"]
+        succeeds(lambda: returning.call("/v3/kv/put", {"key": b64("k")}, 60, token))
 
 
 if __name__ == "__main__":
