@@ -223,7 +223,8 @@ void LocalMember::stop_if_founded_again(const raft::Greeting& greeting) {
   if (has_resumed_doubt_ && !greeting.is_for_earlier_member) return;
   if (store_->record(member_record(greeting.by.value()))) return;
   doubts_founding_until_ms_ = 0;
-  if (members(*store_).size() > founders_ || !removed_members(*store_).empty()) return;
+  // After a crash, only the log may know of a removal.
+  if (members(*store_).size() > founders_ || !removed_members(*store_).empty() || !forced_out_.empty()) return;
   // Default flags give such a URL. Only this machine can be in that cluster, and its users must not get past a login.
   if (founders_ == 1 && (store_->auth_enabled() || catch_up_.replays_auth_enable()) &&
       std::ranges::all_of(options_.initial_advertise_peer_urls, is_open_to_local_users)) {

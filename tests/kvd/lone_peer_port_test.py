@@ -9,13 +9,14 @@ import itertools
 import signal
 import socket
 import struct
+import tempfile
 import unittest
 
 from http2 import field, varint
-from kvd_process import until
-from one_member import BUDGET_MIB, OneMember
+from kvd_process import cluster, succeeds, until
+from one_member import BUDGET_MIB, KVD, OneMember
 
-MESSAGE, PING, PAYLOAD = 1, 2, 4
+MESSAGE, PING, PAYLOAD, INCARNATIONS = 1, 2, 4, 5
 REMOVED_SENDER = 5
 XXH3 = ctypes.CFUNCTYPE(ctypes.c_uint64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)(
     ("XXH3_64bits_withSeed", ctypes.CDLL("libxxhash.so.0")))
@@ -100,6 +101,28 @@ class LonePeerPort(OneMember):
         self.member.call("/v3/cluster/member/remove", {"ID": learner_id}, 60, self.log_in())
         for _ in range(5):
             self.assertEqual(self.crash_and_greet(*self.ids, int(learner_id)), REMOVED_SENDER)
+
+
+class LastOfTheFirstMembers(unittest.TestCase):
+    def test_a_false_incarnation_does_not_stop_it_while_it_replays_the_removal(self):
+        last, removed = cluster(KVD, self.enterContext(tempfile.TemporaryDirectory(prefix="kvd-last-")), 2)
+        for member in last, removed:
+            self.addCleanup(member.start().end)
+        until(removed.serves)
+        removed_id = removed.call("/v3/maintenance/status", {}, 60)["header"]["member_id"]
+        succeeds(lambda: last.call("/v3/cluster/member/remove", {"ID": removed_id}, 60))
+        removed.end()
+        with Outsider(last.peer) as first:
+            ids = first.ids
+        for _ in range(5):
+            last.end()
+            last.start()
+            was_read = False
+            while last.running() and not was_read:
+                with contextlib.suppress(ConnectionError, struct.error), Outsider(last.peer, *ids) as outsider:
+                    was_read = outsider.is_read(INCARNATIONS, b"\1" + struct.pack("<QQ", ids[1], 2))
+            until(lambda: not last.running() or last.serves())
+            self.assertTrue(last.running(), last.log())
 
 
 if __name__ == "__main__":
