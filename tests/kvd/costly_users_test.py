@@ -280,6 +280,19 @@ class DeniedWrites(WithUsers):
         self.assertIn("header", self.call_as(root, "/v3/kv/put", long))
         self.assertEqual(self.call_as(guest, "/v3/kv/deleterange", long)["deleted"], "1")
 
+    def test_the_name_that_a_post_adds_counts_too(self):
+        root, guest = self.log_in()
+        self.give_guest_the_keys_of_k(root)
+        self.call_as(root, "/v3/auth/role/grant", {"name": "k", "perm": {"permType": "READWRITE", "key": b64("/"), "range_end": b64("0")}})
+
+        def post(key_bytes):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.member.client, 60)) as connection:
+                connection.request("POST", "/v2/keys/" + "d" * (key_bytes - 22), headers={"Authorization": guest})
+                return json.load(connection.getresponse())
+
+        self.assertEqual(len(post(4096)["node"]["key"]), 4096)
+        self.assertIn("only root may write a key of more than 4096 bytes", str(post(4097)))
+
     def test_only_root_nests_very_many_ranges(self):
         root, guest = self.log_in()
         self.give_guest_the_keys_of_k(root)

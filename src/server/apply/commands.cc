@@ -97,7 +97,8 @@ size_t longest_key_of(const pb::TxnRequest& txn) {
 }
 
 size_t longest_key_of(const kvdpb::NodeRequest& node) {
-  return node.method() == kvdpb::NodeRequest::DELETE ? 0 : node.path().size();
+  if (node.method() == kvdpb::NodeRequest::DELETE) return 0;
+  return node.path().size() + (node.method() == kvdpb::NodeRequest::POST ? 1 + store::kOrderDigits : 0);
 }
 
 size_t cost_of(const kvdpb::NodeRequest& node) {

@@ -267,7 +267,7 @@ class Writing {
       if (parent->is_file()) return refused(node_error::kNotADirectory, request_.path());
     }
     std::string number = std::to_string(state_.next());
-    number.insert(0, 20 - number.size(), '0');
+    number.insert(0, kOrderDigits - number.size(), '0');
     path_ = join(request_.path(), number);
     const auto before = look(state_, path_);
     if (!before.ok()) return before.status();

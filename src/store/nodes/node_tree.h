@@ -84,6 +84,9 @@ size_t parent_bytes(const kvdpb::NodeRequest& request);
 // A request with more is refused (210) before it is proposed. write_node() takes it, because a log may hold one.
 inline constexpr size_t kMaxParentBytes = 8 << 10;
 
+// The length of the name that a POST gives its node.
+inline constexpr size_t kOrderDigits = 20;
+
 // A larger listing is refused (300): the answer is a single message, built in memory.
 inline constexpr size_t kMaxListingBytes = 64 << 20;
 
