@@ -266,6 +266,18 @@ class LongestKeys(OneMember):
         self.assertNotIn("count", until(lambda: self.is_answered("/v3/kv/range", {**EVERYTHING, "count_only": True}), seconds=600))
         self.expect_little_memory()
 
+    @unittest.skipUnless(os.environ.get("KVD_TEST_LONG"), "it takes minutes")
+    def test_so_does_the_end_of_a_lease_for_each(self):
+        leases = range(1, self.KEYS + 1)
+        for lease in leases:
+            self.member.call("/v3/lease/grant", {"TTL": 36000, "ID": lease}, timeout=60)
+            put = {"key": base64.b64encode(os.urandom(131_000)).decode(), "lease": lease}
+            until(lambda: self.is_answered("/v3/kv/put", put), seconds=600)
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda lease: self.is_answered("/v3/lease/revoke", {"ID": lease}), leases))
+        self.assertNotIn("count", until(lambda: self.is_answered("/v3/kv/range", {**EVERYTHING, "count_only": True}), seconds=600))
+        self.expect_little_memory()
+
 
 class LongHistory(OneMember):
     def test_its_compaction_takes_little_of_a_small_budget(self):
