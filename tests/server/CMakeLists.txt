@@ -1,5 +1,5 @@
 kvd_test(server_auth_test
-  SOURCES auth_member_test.cc auth_parts_test.cc jwt_test.cc
+  SOURCES auth_member_test.cc auth_parts_test.cc jwt_test.cc passwords_test.cc
   DEPS kv_server OpenSSL::Crypto
   TIMEOUT 300)
 kvd_test(server_test

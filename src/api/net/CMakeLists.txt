@@ -17,7 +17,7 @@ target_link_libraries(kv_door_proto PUBLIC kvd_protobuf)
 
 kvd_library(kv_api_net
   SOURCES wire/access.cc io/block_pool.cc connection.cc core.cc grpc_call.cc grpc_stream_call.cc grpc_unary_call.cc wire/escapes.cc wire/grpc_wire.cc wire/head_rules.cc health.cc
-          http1_session.cc http2_exchange.cc http2_receive.cc http2_session.cc http2_uploads.cc http_exchange.cc io/io_thread.cc io/parse_thread.cc
+          http1_session.cc http2_exchange.cc http2_memory.cc http2_receive.cc http2_session.cc http2_uploads.cc http_exchange.cc io/io_thread.cc io/parse_thread.cc
           io/places.cc listen_address.cc reflection.cc relief.cc router.cc server.cc io/socket.cc
           io/timer_wheel.cc io/work_line.cc
   DEPS kv_accept kv_call_table kv_tls absl::flat_hash_map absl::flat_hash_set

@@ -1,5 +1,5 @@
 // The session's class, which only the files that implement it include: http2_session.cc (its life, and what it
-// sends), http2_receive.cc (what clients send) and http2_uploads.cc (when they may).
+// sends), http2_receive.cc (what clients send), http2_uploads.cc (when they may) and http2_memory.cc (what they hold).
 #pragma once
 
 #include <nghttp2/nghttp2.h>
