@@ -218,15 +218,20 @@ void LocalMember::raise_no_space(SpaceGuard::Verdict why, absl::AnyInvocable<voi
     raising_no_space_ = false;
     return then();
   }
-  kvdpb::Command command;
-  command.mutable_alarm()->set_action(AlarmRequest::ACTIVATE);
-  command.mutable_alarm()->set_memberid(id_);
-  command.mutable_alarm()->set_alarm(NOSPACE);
-  propose<AlarmResponse>(OwnCall::of_member(), command,
-                         [this, then = std::move(then)](const Status&, AlarmResponse&&) mutable {
-                           raising_no_space_ = false;
-                           then();
-                         });
+  auto end = [this, then = std::move(then)]() mutable {
+    raising_no_space_ = false;
+    then();
+  };
+  // The alarm stays, so it must not rest on writes that only stale rights have let in. The next write asks again.
+  const CallPtr own = OwnCall::of_member();
+  read_for(*own, [this, own, rights = store_->auth(), end = std::move(end)](const Status& fresh) mutable {
+    if (!fresh.ok() || store_->auth() != rights) return end();
+    kvdpb::Command command;
+    command.mutable_alarm()->set_action(AlarmRequest::ACTIVATE);
+    command.mutable_alarm()->set_memberid(id_);
+    command.mutable_alarm()->set_alarm(NOSPACE);
+    propose<AlarmResponse>(own, command, [end = std::move(end)](const Status&, AlarmResponse&&) mutable { end(); });
+  });
 }
 
 void LocalMember::look_after_space() {

@@ -17,8 +17,9 @@ import threading
 import time
 import unittest
 import urllib.request
+from concurrent import futures
 
-from kvd_process import Member, Refused, Unreachable, b64, free_port, until
+from kvd_process import Member, Refused, Unreachable, b64, free_port, succeeds, until
 
 KVD = os.path.abspath(sys.argv.pop(1))
 BYTES_PER_SECOND = 2_000_000
@@ -84,6 +85,22 @@ class ForgetfulPort(SlowPort):
                     sink.sendall(data)
             if restarts == self.restarts:
                 sink.shutdown(socket.SHUT_RDWR)
+
+
+class HeldPort(SlowPort):
+    """Passes bytes on only while `flows` is set."""
+
+    def __init__(self, target):
+        self.flows = threading.Event()
+        self.flows.set()
+        super().__init__(target)
+
+    def copy(self, source, sink):
+        with contextlib.suppress(OSError):
+            while data := source.recv(32 << 10):
+                self.flows.wait()
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_RDWR)
 
 
 class FirewalledPort(SlowPort):
@@ -206,6 +223,24 @@ class PoorLinks(ThreeMembers):
         for _ in range(60):
             leader.put("large", VALUE, timeout=60)
         self.assertEqual(slow.call("/v3/lease/keepalive", {"ID": 7}, timeout=60)["result"]["TTL"], "600")
+
+    def test_a_stranger_raises_no_alarm_at_a_follower_that_lacks_auth_enable(self):
+        self.start(HeldPort, ["--unsafe-no-fsync", "--election-timeout=3000", "--bcrypt-cost=4", f"--quota-backend-bytes={1 << 20}"])
+        leader, _ = until(self.leader)
+        follower, port = next(pair for pair in zip(self.members, self.ports) if pair[0] is not leader)
+        follower.put("k", "v", 60)  # so it has caught up once
+        port.flows.clear()
+        root = {"name": "root", "password": "p"}
+        leader.call("/v3/auth/user/add", root, 60)
+        leader.call("/v3/auth/user/grant", {"user": "root", "role": "root"}, 60)
+        leader.call("/v3/auth/enable", {}, 60)
+        with futures.ThreadPoolExecutor() as pool:
+            puts = [pool.submit(follower.put, "k", "v" * 1_100_000, 120) for _ in range(2)]
+            # Only one of them waits for the alarm.
+            self.assertIn("space exceeded", str(next(futures.as_completed(puts)).exception()))
+            port.flows.set()
+        token = succeeds(lambda: follower.call("/v3/auth/authenticate", root, 60))["token"]
+        self.assertNotIn("alarms", succeeds(lambda: follower.call("/v3/maintenance/alarm", {}, 60, token)))
 
     def test_the_leader_judges_keep_alives_while_a_follower_lacks_a_change_of_rights(self):
         self.start(flags=["--unsafe-no-fsync", "--election-timeout=3000", "--bcrypt-cost=4"])
