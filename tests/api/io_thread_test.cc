@@ -526,6 +526,21 @@ TEST_F(MakePlaceAmongStrangers, A_waiting_login_outlasts_a_flood_that_never_repe
   EXPECT_FALSE(honest->gone);
 }
 
+TEST_F(MakePlace, So_do_several_logins_of_the_busiest_host) {
+  for (int i = 0; i < 4; ++i) add({2, 1})->waits_for_login = true;
+  for (uint64_t network = 100; network < 140; ++network) add({network, 1});
+  EXPECT_TRUE(thread_->make_place({.newcomer = {3, 1}, .idle_before_ms = now_ms(), .users_first = true}));
+  EXPECT_TRUE(members_[4]->gone);
+}
+
+TEST_F(MakePlace, In_a_crowd_of_logins_the_busiest_host_gives_way) {
+  const auto honest = add({2, 1});
+  for (uint64_t i = 0; i < 90; ++i) add({100 + i / 3, 1});
+  for (const auto& one : members_) one->waits_for_login = true;
+  EXPECT_TRUE(thread_->make_place({.newcomer = {3, 1}, .idle_before_ms = now_ms(), .users_first = true}));
+  EXPECT_FALSE(honest->gone);
+}
+
 TEST_F(MakePlaceAmongStrangers, New_connections_get_their_time_in_such_a_flood_of_logins) {
   for (uint64_t network = 100; network < 140; ++network) add({network, 1})->waits_for_login = true;
   const std::vector honest = {arrive(2), arrive(2), arrive(2)};

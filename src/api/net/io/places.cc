@@ -54,9 +54,11 @@ void Places::append_to(std::vector<std::shared_ptr<TurnMember>>& all) const {
 TurnMember* Places::choose(const Wanted& wanted) {
   if (wanted.short_call_places > 0) return find_among_short_calls(wanted);
   TurnMember* const goes = find_dispensable(wanted);
-  if (!wanted.users_first || (goes != nullptr && !goes->has_user())) return goes;
-  TurnMember* const stranger = find_in_crowd_of_strangers();
-  return stranger != nullptr ? stranger : goes;
+  const bool is_stranger = goes != nullptr && !goes->has_user();
+  if (!wanted.users_first || (is_stranger && !goes->logs_in())) return goes;
+  TurnMember* const other = find_in_crowd_of_strangers();
+  // Among logins, the busiest host gives way.
+  return other == nullptr || (is_stranger && other->logs_in()) ? goes : other;
 }
 
 TurnMember* Places::choose_any(const Wanted& wanted) {

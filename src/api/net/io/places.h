@@ -18,7 +18,7 @@ class Places {
   struct Wanted {
     Origin newcomer;
     int64_t idle_before_ms;  // a member that has been idle since then may go, whatever its host has
-    // While most members have no user, one of those goes instead of a user's, or of none. It is the oldest of a
+    // While most members have no user, one of those goes instead of a user's, a login, or none. It is the oldest of a
     // network that has many of them, or else of all. Waiting logins are spared then, unless they are the majority.
     bool users_first = false;
     // Above 0: the limit of a port of short calls, where no connection needs to stay. The oldest member goes, so a host
