@@ -3,6 +3,7 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <algorithm>
+#include <array>
 #include <optional>
 #include <utility>
 
@@ -91,17 +92,25 @@ TurnMember* Places::find_in_crowd_of_strangers() const {
       if (size++ == 0 || one.number < oldest->number) oldest = &one;
     }
   };
+  // A table of thousands of networks takes milliseconds. So counts by slot first show which of them may have many.
+  static const uint64_t factor = keyed_hash(0) | 1;
+  const auto slot_of = [](uint64_t network) { return network * factor >> 56; };
+  std::array<size_t, 256> in_slot{};
+  std::vector<std::pair<uint64_t, const Member*>> strangers;  // with their networks
+  strangers.reserve(members_.size());
   Group logins, others;
-  absl::flat_hash_map<uint64_t, Group, KeyedHash> networks;
   for (const auto& [member, kept] : members_) {
     if (member->has_user()) continue;
     (member->logs_in() ? logins : others).add(kept);
-    networks[member->origin().network].add(kept);
+    ++in_slot[slot_of(strangers.emplace_back(member->origin().network, &kept).first)];
   }
-  if (logins.size + others.size <= members_.size() / 2) return nullptr;
-  const Group& busiest =
-      std::ranges::max_element(networks, {}, [](const auto& one) { return one.second.size; })->second;
-  if (busiest.size > std::max(members_.size() / kManyOfAll, kFew)) return busiest.oldest->member.get();
+  if (strangers.size() <= members_.size() / 2) return nullptr;
+  const size_t many = std::max(members_.size() / kManyOfAll, kFew);
+  absl::flat_hash_map<uint64_t, Group, KeyedHash> networks;
+  for (const auto& [network, kept] : strangers)
+    if (in_slot[slot_of(network)] > many) networks[network].add(*kept);
+  const auto busiest = std::ranges::max_element(networks, {}, [](const auto& one) { return one.second.size; });
+  if (busiest != networks.end() && busiest->second.size > many) return busiest->second.oldest->member.get();
   return (logins.size > others.size ? logins : others).oldest->member.get();
 }
 
